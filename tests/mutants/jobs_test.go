@@ -69,6 +69,16 @@ var jobMutants = []mutant{
 		check:   jobPolicyTest + "TestJobThatCannotRestartFollowsVerdict", breaks: "hangs after the verdict",
 	},
 	{
+		name:    "a script counts as finished whatever its launchers did",
+		patches: []patch{{jobPolicy + "result.go", " && p.IsUnaffected", ""}},
+		check:   jobPolicyTest + "TestLossDoesNotRepeatFinishedScript", breaks: "unaffected false",
+	},
+	{
+		name:    "a loss repeats a script that has finished",
+		patches: []patch{{jobPolicy + "machine.go", "!m.hasFinished(in.Process) && ", ""}},
+		check:   jobPolicyTest + "TestLossDoesNotRepeatFinishedScript", breaks: "unaffected true",
+	},
+	{
 		name:    "a success counts although guards have ended the ranks",
 		patches: []patch{{jobPolicy + "result.go", "c.isWanted = m.Role == Launcher", "c.isWanted = false && m.Role == Launcher"}},
 		check:   jobPolicyTest + "TestJobWhoseRanksWereEndedNeverSucceeds", breaks: "the launcher has the exit 1",

@@ -44,6 +44,8 @@ type launcherWatch struct {
 	// failure describes the first launcher that has failed by itself, or whose result cannot be known. It is empty if
 	// there is none.
 	failure string
+	// isFailureProven is true once a launcher has failed by itself.
+	isFailureProven bool
 	// hasEnded is true once a launcher has succeeded, or was ended on purpose.
 	hasEnded bool
 	// hasUnfinished is true if a launcher has ended with a code other than 0 since the job last had all its nodes.
@@ -138,6 +140,7 @@ func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, wasSigna
 		l.hasUnclear = true
 		return false
 	}
+	l.isFailureProven = true
 	l.fail(fmt.Sprintf("the script's command %s did not succeed", run.line))
 	return l.isRestart
 }
@@ -164,6 +167,16 @@ func (l *launcherWatch) firstFailure() string {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	return l.failure
+}
+
+// provesFailure returns the field isFailureProven. It accepts a nil receiver.
+func (l *launcherWatch) provesFailure() bool {
+	if l == nil {
+		return false
+	}
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.isFailureProven
 }
 
 // haveAllSucceeded reports whether the script has run launchers, and none of them has failed. The script's own failure

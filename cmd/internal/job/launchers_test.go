@@ -60,8 +60,10 @@ func runRestart(t *testing.T, script string, mustOverlap bool) (result string) {
 	return "stopped"
 }
 
+// awaitFile is the part of a script that waits until a launcher has created the file "running".
+const awaitFile = "until [ -e running ]; do sleep 0.01; done; "
+
 func TestRestartIsJudgedByItsLaunchers(t *testing.T) {
-	const awaitFile = "until [ -e running ]; do sleep 0.01; done; "
 	for _, c := range []struct {
 		script, want string
 		mustOverlap  bool
@@ -109,13 +111,13 @@ func TestLauncherIsSeenBelowAnyShell(t *testing.T) {
 // TestFirstStartIsJudgedByLaunchersDuringOutage begins the trace while the script runs, as a missing node does.
 func TestFirstStartIsJudgedByLaunchersDuringOutage(t *testing.T) {
 	const outage = ": >ready; until [ -e traced ]; do sleep 0.01; done; "
-	for script, want := range map[string]bool{
-		"srun false; " + outage + "srun true":         true,
-		"srun '" + outage + "true'":                   true,
-		"srun '" + outage + "false'; true":            false,
-		"(srun 'sleep 600' &); " + outage + "true":    false,
-		outage + "module/mpirun false | cat":          false,
-		outage + "timeout 0.5 srun 'sleep 600'; true": false,
+	for script, want := range map[string]string{
+		"srun false; " + outage + "srun true":                                    "finished",
+		"srun '" + outage + "true'":                                              "finished",
+		"srun '" + outage + "false'; true":                                       "failed",
+		outage + "module/mpirun false | cat":                                     "failed",
+		"(srun ': >running; sleep 600' &); " + outage + awaitFile:                "unknown",
+		outage + "srun ': >running; sleep 600' & " + awaitFile + "kill $!; wait": "unknown",
 	} {
 		t.Run(script, func(t *testing.T) {
 			fakeLaunchers(t)
@@ -124,8 +126,9 @@ func TestFirstStartIsJudgedByLaunchersDuringOutage(t *testing.T) {
 			defer w.tree.Untrace()
 			check(t, os.WriteFile("traced", nil, 0o600))
 			must.Await(t, time.Minute, "the script has exited", func() bool { w.tree.Reap(); return w.tree.Exited })
-			if got := l.haveAllFinished(); got != want || w.tree.Status != 0 {
-				t.Errorf("the launchers have finished: %t; the script has the status %d", got, w.tree.Status)
+			got := map[[2]bool]string{{true, false}: "finished", {false, true}: "failed", {}: "unknown"}[[2]bool{l.haveAllFinished(), l.provesFailure()}]
+			if got != want || w.tree.Status != 0 {
+				t.Errorf("got %q and the status %d, want %q", got, w.tree.Status, want)
 			}
 		})
 	}
@@ -134,7 +137,7 @@ func TestFirstStartIsJudgedByLaunchersDuringOutage(t *testing.T) {
 func TestUnknownResultFailsRestart(t *testing.T) {
 	l := newLauncherWatch()
 	l.Miss(errors.New("trace bash: operation not permitted"))
-	if restart := (&trial{launchers: l}); !restart.hasFailed() || l.haveAllFinished() {
-		t.Error("a result that is not known counts as a success")
+	if restart := (&trial{launchers: l}); !restart.hasFailed() || l.haveAllFinished() || l.provesFailure() {
+		t.Error("a result that is not known counts as a success, or as proof")
 	}
 }

@@ -210,7 +210,7 @@ func (w *wrapper) observe(in *policy.Input) {
 			w.tree.Untrace()
 		}
 		in.Process = policy.Process{Exited: w.tree.Exited, Failed: w.tree.Status != 0, Empty: w.tree.Empty, IsUnaffected: w.Script && !w.isAffected}
-		in.Process.HidesFailure = w.Script && w.isAffected
+		in.Process.HidesFailure = w.isAffected && w.launchers.provesFailure()
 	}
 	if w.trial.hasFailed() && !in.Canceled {
 		in.Process.Exited, in.Process.Failed = true, true

@@ -200,7 +200,7 @@ type Process struct {
 	// IsUnaffected is true if the command has exited, and each launcher that it ran while a node was missing has
 	// succeeded. Its success then hides no failure, so the wrapper does not wait for that node.
 	IsUnaffected bool
-	// HidesFailure is true if such a launcher has not succeeded, whatever the exit code of the command is.
+	// HidesFailure is true if such a launcher is known to have failed, whatever the exit code of the command is.
 	HidesFailure bool
 }
 
