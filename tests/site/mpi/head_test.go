@@ -97,7 +97,7 @@ func (s *slurm) interruptHead(f headFault, meanwhile func()) {
 	s.daemons.StartController(s)
 	s.until("slurmctld answers", func() bool { return strings.HasSuffix(s.query("scontrol ping"), " UP") })
 	if s.hasSync {
-		s.startSync(shortGrace)
+		s.startSync(s.syncGrace)
 	}
 }
 
@@ -121,7 +121,7 @@ func (s *slurm) replaceHead() {
 	s.expectExit(s.admin.start(headNode, "rollcall leave"), 0)
 	if s.hasSync {
 		s.daemons.StartMunged(s, nextHead)
-		s.startSyncOn(nextHead, shortGrace)
+		s.startSyncOn(nextHead, s.syncGrace)
 	}
 }
 

@@ -42,11 +42,13 @@ func startRig(t *testing.T, runtime jobs.Runtime, grace time.Duration) *rig {
 }
 
 // launchSite starts a lab that n02 leads. By default it has four nodes, heartbeats every 50 ms, and the daemon's own
-// settings for quarantine. Jobs run as an ordinary user, unless their runtime is in a private checkout.
+// settings for quarantine. Jobs run as an ordinary user, unless their runtime is in a private checkout. The host
+// names have a domain, and /proc hides the processes of other users.
 func launchSite(t testing.TB, runtime jobs.Runtime, o cluster.Options, grace time.Duration) *jobs.Site {
 	t.Helper()
 	must.NeedSite(t)
 	o.Nodes, o.Interval = cmp.Or(o.Nodes, 4), cmp.Or(o.Interval, 50*time.Millisecond)
+	o.Domain, o.HidesProcesses = "cluster.example", true
 	o.Extra = fmt.Sprintf("prefer = \"n02\"\ngrace_period = %q", grace)
 	runtime.Unprivileged = !slices.ContainsFunc(slices.Collect(maps.Values(runtime.Commands)), isPrivate)
 	site, err := jobs.Launch(t.Context(), io.Discard, labtest.Prepare(t, o), runtime)

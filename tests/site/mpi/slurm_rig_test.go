@@ -4,11 +4,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"rollcall/tests/lab/jobs"
+	"rollcall/tests/lab/labtest"
 	"rollcall/tests/must"
 	"rollcall/tests/site/internal/slurmrig"
 	"rollcall/view/hostlist"
@@ -25,6 +28,9 @@ type slurm struct {
 	admin   *rig   // admin has the directory with the files of Slurm and the output of its commands.
 	id      string // id is the ID of the job that was submitted last.
 	hasSync bool   // hasSync is true once the service has been started.
+
+	syncGrace time.Duration // syncGrace is the argument of the last startSync.
+	lastQuery string        // lastQuery is the command that query ran last.
 }
 
 // slurmSettings describes a strict site. Its nodes are unequal, and large enough for many jobs side by side.
@@ -77,20 +83,53 @@ func (r *rig) installSlurm(controller string, nodes []string, prefix string, set
 		names = append(names, name(node))
 		nodeLines += fmt.Sprintf("NodeName=%s NodeHostname=%s %s\n", name(node), node, nodeSizes[i])
 	}
+	r.installLogin(controller)
+	isForSlurm := func(variable string) bool { return strings.HasPrefix(variable, "SLURM_") }
 	s.daemons = &slurmrig.Slurm{
 		Dir: a.Dir, Controller: controller, NodeDir: filepath.Dir(publish.DefaultSocket), UsesCgroups: true,
 		Settings: fmt.Sprintf(slurmSettings, controller, a.Dir, nodeLines) + strings.Join(settings, "\n") + "\n",
 		Name:     name,
-		Launch:   func(node, program string, args ...string) { a.start(node, "exec "+program+" "+strings.Join(args, " ")) },
+		Home:     r.site.Dir, TaskPath: "/usr/bin:/bin", TaskEnv: slices.DeleteFunc(slices.Clone(r.site.Runtime.Env), isForSlurm),
+		Launch: func(node, program string, args ...string) { a.start(node, "exec "+program+" "+strings.Join(args, " ")) },
+	}
+	if !r.site.Runtime.WithoutDaemons { // The site has installed Rollcall among the system's commands.
+		s.daemons.TaskPath += ":" + labtest.Dir()
 	}
 	s.daemons.Start(t, nodes)
 	s.awaitNodes("idle", hostlist.Fold(names))
 	return s
 }
 
+// installLogin gives the user a profile with the environment of the rig's scripts, and a module with the launchers.
+func (r *rig) installLogin(node string) {
+	r.Helper()
+	r.expectExit(r.start(node, `export -n PWD OLDPWD SHLVL && export -p >~/.profile && mkdir ~/module &&
+		for launcher in srun mpirun mpiexec; do path=$(command -v $launcher) && ln -s "$path" ~/module/; done; test -e ~/module/srun`), 0)
+}
+
+// scriptLine matches the line that puts a whole script under the wrapper. The C shells have a backquote in it.
+var scriptLine = regexp.MustCompile("(?m)^eval \"([$`]).* --script.*$")
+
+// adaptToSite adds what many sites require of a batch script. The job gets --export=NONE unless the script has its own
+// value. Below the line with --script, a module puts the launchers first in PATH.
+func adaptToSite(script string) string {
+	script = scriptLine.ReplaceAllStringFunc(script, func(line string) string {
+		if scriptLine.FindStringSubmatch(line)[1] == "`" {
+			return line + "\nsetenv PATH ${HOME}/module:${PATH}"
+		}
+		return line + "\nexport PATH=$HOME/module:$PATH"
+	})
+	return strings.Replace(script, "\n", "\n#SBATCH --export=NONE\n", 1)
+}
+
 // query runs a command on the controller and returns its output, which is empty if the command fails.
 func (s *slurm) query(command string) string {
 	s.Helper()
+	const pollTime = 200 * time.Millisecond // A test that polls without a pause would take the CPU from its own job.
+	if command == s.lastQuery {
+		time.Sleep(pollTime)
+	}
+	s.lastQuery = command
 	_, err := s.admin.start(s.daemons.Controller, command+" >answer").ExitCode()
 	must.Do(s, err)
 	answer, err := os.ReadFile(s.admin.Path("answer"))
@@ -135,7 +174,8 @@ func (s *slurm) otherJob() *slurm {
 	return other
 }
 
-// startSync starts "rollcall slurm sync" on the controller, with the given grace period.
+// startSync starts "rollcall slurm sync" on the controller, with the given grace period. With 0, the service has its
+// defaults.
 func (s *slurm) startSync(grace time.Duration) {
 	s.Helper()
 	s.startSyncOn(s.daemons.Controller, grace)
@@ -143,8 +183,12 @@ func (s *slurm) startSync(grace time.Duration) {
 
 func (s *slurm) startSyncOn(node string, grace time.Duration) {
 	s.Helper()
-	s.hasSync = true
-	must.Do(s, s.admin.Write("slurm.toml", fmt.Sprintf("state_dir = %q\ngrace_period = %q\n", s.admin.Dir, grace)))
+	s.hasSync, s.syncGrace = true, grace
+	settings := fmt.Sprintf("state_dir = %q\n", s.admin.Dir)
+	if grace > 0 {
+		settings += fmt.Sprintf("grace_period = %q\n", grace)
+	}
+	must.Do(s, s.admin.Write("slurm.toml", settings))
 	s.admin.start(node, "rollcall slurm sync --config=slurm.toml")
 }
 
@@ -167,10 +211,10 @@ func (s *slurm) awaitGuards() {
 	})
 }
 
-// enqueue submits a batch script.
+// enqueue submits a batch script, after adaptToSite.
 func (s *slurm) enqueue(script string) {
 	s.Helper()
-	must.Do(s, s.Write("job.sh", script))
+	must.Do(s, s.Write("job.sh", adaptToSite(script)))
 	s.expectExit(s.start(s.daemons.Controller, "sbatch --parsable --output=output --open-mode=append job.sh >id"), 0)
 	s.id = strings.TrimSpace(s.read("id"))
 }

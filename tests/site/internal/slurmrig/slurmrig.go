@@ -1,4 +1,5 @@
-// Package slurmrig configures and starts Slurm on the nodes of a lab, with all its files in one directory.
+// Package slurmrig configures and starts Slurm on the nodes of a lab, with all its files in one directory. Its
+// partitions are hidden, and salloc runs the user's shell in the interactive step, as at many sites.
 package slurmrig
 
 import (
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -33,6 +35,15 @@ type Slurm struct {
 	// cannot use cgroup v2, because Slurm then needs systemd. Launch must pass its arguments to a shell.
 	UsesCgroups bool
 
+	// Home prepares the cluster for jobs with --export=NONE, unless it is empty. Such a job gets its environment from the
+	// file .profile in this directory. Launch must pass its arguments to a shell.
+	Home string
+
+	// TaskEnv holds variables that every task gets if Home is set, whatever its job exports.
+	TaskEnv []string
+	// TaskPath is the PATH of such a task if its job exports none. Without one, srun finds no program by its name.
+	TaskPath string
+
 	// Name returns Slurm's name for a lab node.
 	Name func(node string) string
 
@@ -52,6 +63,8 @@ SlurmdSpoolDir=%[1]s/%%n
 ProctrackType=proctrack/%[2]s
 TaskPlugin=task/none
 ReturnToService=0
+LaunchParameters=use_interactive_step
+PartitionName=DEFAULT Hidden=YES
 `
 
 // mungeTimeout limits the wait for munged to start.
@@ -71,11 +84,14 @@ func (s *Slurm) Start(t testing.TB, nodes []string) {
 		tracking, cgroups = "cgroup", cgroups+"CgroupMountpoint="+s.path("cgroup")+"\n"
 	}
 	for name, text := range map[string]string{
-		"slurm.conf":  fmt.Sprintf(commonSettings, s.Dir, tracking, s.mungeSocket()) + s.Settings,
+		"slurm.conf":  fmt.Sprintf(commonSettings, s.Dir, tracking, s.mungeSocket()) + s.writeTaskProlog(t) + s.Settings,
 		"cgroup.conf": cgroups,
 		"slurm.toml":  fmt.Sprintf("state_dir = %q\n", s.Dir),
 	} {
 		must.Do(t, os.WriteFile(s.path(name), []byte(text), 0o644))
+	}
+	if s.Home != "" {
+		s.writeUsers(t)
 	}
 	must.Do(t, os.WriteFile(s.path("munge.key"), []byte(rand.Text()+rand.Text()), 0o600))
 	must.Do(t, os.Mkdir(s.path("state"), 0o700))
@@ -86,6 +102,29 @@ func (s *Slurm) Start(t testing.TB, nodes []string) {
 		}
 		s.StartSlurmd(t, node)
 	}
+}
+
+// writeTaskProlog writes the program that sets the variables of tasks, and returns its line of slurm.conf.
+func (s *Slurm) writeTaskProlog(t testing.TB) string {
+	if s.Home == "" {
+		return ""
+	}
+	script := "#!/bin/sh\nprintenv PATH >/dev/null || echo export PATH='" + s.TaskPath + "'\n"
+	for _, variable := range s.TaskEnv {
+		script += "echo 'export " + variable + "'\n"
+	}
+	must.Do(t, os.WriteFile(s.path("task-prolog"), []byte(script), 0o755))
+	return "TaskProlog=" + s.path("task-prolog") + "\n"
+}
+
+// homeAndShell matches the last two fields of each line in /etc/passwd.
+var homeAndShell = regexp.MustCompile(`(?m):[^:\n]*:[^:\n]*$`)
+
+// writeUsers writes the file that slurmd sees as /etc/passwd.
+func (s *Slurm) writeUsers(t testing.TB) {
+	users, err := os.ReadFile("/etc/passwd")
+	must.Do(t, err)
+	must.Do(t, os.WriteFile(s.path("passwd"), homeAndShell.ReplaceAllLiteral(users, []byte(":"+s.Home+":/bin/bash")), 0o644))
 }
 
 // StartController starts munged and slurmctld on the controller. Call it again after that node has rebooted.
@@ -116,14 +155,20 @@ func (s *Slurm) StartSlurmd(t testing.TB, node string, flags ...string) {
 	must.Do(t, os.MkdirAll(spool, 0o700))
 	must.Do(t, os.Chmod(spool, os.ModeSticky|0o777)) // A test may also use it as the TmpFS of unprivileged jobs.
 	args := append([]string{"-D", "-N", s.Name(node)}, flags...)
-	if s.freezer == "" {
+	var mounts string
+	if s.freezer != "" {
+		own := filepath.Join(s.freezer, node)
+		must.Do(t, os.MkdirAll(own, 0o755))
+		mounts += fmt.Sprintf("mount --bind %s %s && ", own, s.path("cgroup/freezer"))
+	}
+	if s.Home != "" {
+		mounts += fmt.Sprintf("mount --bind %s /etc/passwd && ", s.path("passwd"))
+	}
+	if mounts == "" {
 		s.Launch(node, "slurmd", args...)
 		return
 	}
-	own := filepath.Join(s.freezer, node)
-	must.Do(t, os.MkdirAll(own, 0o755))
-	script := fmt.Sprintf("'mount --bind %s %s && exec slurmd %s'", own, s.path("cgroup/freezer"), strings.Join(args, " "))
-	s.Launch(node, "unshare", "--mount", "sh", "-c", script)
+	s.Launch(node, "unshare", "--mount", "sh", "-c", "'"+mounts+"exec slurmd "+strings.Join(args, " ")+"'")
 }
 
 // createFreezer reports whether it has created a cgroup for the cluster. It removes the cgroup when the test ends.
