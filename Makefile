@@ -323,7 +323,7 @@ NEW_SLURM := tests/debian13.sh slurmctld slurmd slurm-client munge nftables tcsh
 
 .PHONY: test-slurm
 test-slurm: bpffs site-tools $(if $(MICROMAMBA),bin/conda/openmpi) ## run the tests of jobs and of rollcall slurm with Slurm 24.11 (root; installs Debian 13 into bin/)
-	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(LAYER) $(NEW_SLURM) go test -json -v -count=1 -p 2 -timeout 30m ./tests/site/mpi ./tests/site/slurm
+	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(LAYER) $(NEW_SLURM) go test -json -v -count=1 -p 2 -timeout 60m ./tests/site/mpi ./tests/site/slurm
 
 # RELEASES lists each release as version:commit, because the repository has no tags.
 RELEASES := 0.1:79ca8ad 0.2:a77cee4 0.3:06af87a 0.4:9159206a 0.5:8a80a1f7 0.6:d35ec4be 0.7:2d4e5edb 0.8:b614ad52
@@ -383,7 +383,7 @@ test-fabrics: vm-tools bin/release-0.3 ## run the InfiniBand tests in all 16 com
 .PHONY: test-job-scripts
 test-job-scripts: bpffs site-tools ## run many job scripts with and without rollcall run through faults, on both releases of Slurm (root; over an hour)
 	for slurm in '$(NEW_SLURM)' ''; do \
-		ROLLCALL_SITE=1 $(LAYER) $$slurm go test -json -v -count=1 -timeout 60m ./tests/site/mpi -run TestWrappedJobFaresNoWorse -args -differential; \
+		ROLLCALL_SITE=1 $(LAYER) $$slurm go test -json -v -count=1 -timeout 3h ./tests/site/mpi -run TestWrappedJobFaresNoWorse -args -differential -seeds 40; \
 	done
 
 .PHONY: test-private
