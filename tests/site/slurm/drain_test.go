@@ -21,7 +21,8 @@ func TestDrain(t *testing.T) {
 	field := func(node, format string) string {
 		return r.run("sinfo", "--noheader", "--nodes="+node, "--format="+format)
 	}
-	r.write("slurm.toml", fmt.Sprintf("state_dir = %q\ngrace_period = 0\ndrain_degraded = true\ndrain_delay = \"1s\"\nresume_delay = \"1s\"\n", r.dir))
+	const settings = "grace_period = 0\ndrain_degraded = true\ndrain_delay = \"1s\"\nresume_delay = \"1s\"\n"
+	r.write("slurm.toml", fmt.Sprintf("state_dir = %q\n%s", r.dir, settings))
 	r.run("scontrol", "update", "NodeName=c2", "State=DRAIN", "Reason=bad DIMM")
 	r.run("sbatch", "--nodelist=c3", "--output=/dev/null", "--wrap=sleep 600")
 	r.until("the job runs", func() bool { return field("c3", "%T") == "allocated" })
