@@ -84,7 +84,6 @@ func (t *Table) adopt(o *Order) (*Table, error) {
 			}
 			c.Machines = slices.Delete(c.Machines, i, i+1)
 		}
-		r.Marks = r.Marks.With(MarkBooting, !m.Stopped) // The VM then returns to its host, even if that is full.
 		edits.set(m.ID, r)
 		c.Machines = append(c.Machines, Machine{ID: m.ID, Number: m.Number, Stopped: m.Stopped, Disk: m.Disk})
 	}

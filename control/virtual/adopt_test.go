@@ -32,9 +32,7 @@ func TestAdoptionRestoresVMs(t *testing.T) {
 	for _, m := range lost.Clusters[0].Machines {
 		want.Machines = append(want.Machines, Machine{ID: m.ID, Number: m.Number, Stopped: m.Stopped, Disk: m.Host})
 		name := want.MachineName(&m)
-		r := recordNamed(lost, name)
-		r.Marks = r.Marks.With(MarkBooting, !m.Stopped)
-		wantRecords[name], gotRecords[name] = r, recordNamed(got, name)
+		wantRecords[name], gotRecords[name] = recordNamed(lost, name), recordNamed(got, name)
 	}
 	if diff := cmp.Diff([]Cluster{want}, got.Clusters) + cmp.Diff(wantRecords, gotRecords, cmp.AllowUnexported(Record{})); diff != "" {
 		t.Errorf("the adopted VMs differ (-want +got):\n%s", diff)

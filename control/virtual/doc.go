@@ -40,21 +40,20 @@
 // disk until the new host reports the VM as running (OrderRun). Until then it is also the first choice if the VM needs
 // a host again.
 //
-// If a cluster waits for failed hosts (Spec.Wait), its VMs have no standby host, and are placed only on the host in
-// Disk until an OrderMove releases them. The cluster leader submits that order when the waiting time is over.
+// A VM with a local disk is tied to that disk's host (Record.IsTied), unless a positive Spec.Wait marks it as disposable.
+// It has no standby host, and is placed only on the host in Disk until an OrderAbandon releases it.
 //
-// PlaceWithGrace treats VMs with local disks in the same way for as long as the leader's Grace requires. Reunite
-// returns them to a host that has rejoined. OrderRestore stops a VM and sets Disk to a host that retains an earlier
-// disk of it. After the cluster was away, any VM that was running waits for its host in this way (MarkBooting).
+// PlaceWithGrace treats the other VMs in the same way for as long as the leader's Grace requires. Reunite returns VMs
+// to a host that has rejoined. OrderRestore stops a VM and sets Disk to a host that retains an earlier disk of it.
 //
 // A host that cannot use the shared storage gets no VMs with disks (see storage.go).
 //
 // # Records
 //
 // Table.Records holds what must outlast names and numbers: each VM's identity and address, its newest disk, and
-// whether it has lost data. It also remembers the VMs that have ended, and whether their disks may be deleted. Hosts
-// keep the records current with OrderDisk and OrderFound (see records.go). If the table is lost, OrderAdopt gets
-// its VMs back from the excerpts that their hosts have stored (see adopt.go).
+// whether it has lost data. It also remembers the VMs that have ended. Hosts keep the records current with
+// OrderDisk and OrderFound (see records.go). If the table is lost, OrderAdopt gets its VMs back
+// from the excerpts that their hosts have stored (see adopt.go).
 //
 // # Failures
 //

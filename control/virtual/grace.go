@@ -5,64 +5,63 @@ import (
 	"slices"
 )
 
-// Grace keeps VMs with their local disks while their hosts may still return. It is the leader's policy and not part of
-// the table, so every daemon that reads the table computes the same placement from it. The zero value protects no VM.
+// IsTied reports whether a VM of c with this record starts on another host only at an operator's request. That holds
+// for a VM with a local disk unless a positive Spec.Wait marks it as disposable, and for every VM with WaitForever.
+func (r *Record) IsTied(c *Cluster) bool {
+	keepsLocalDisk := c.Wait == 0 && c.Image != "" && r.Disk.IsLocal()
+	return keepsLocalDisk || c.Wait == WaitForever
+}
+
+// MayHaveLocalDisk reports whether a VM of c with this record may have data that only its last host can read. A disk is
+// recorded only after the guest has started with it. newAreLocal is set if the hosts share no storage for new disks.
+func (r *Record) MayHaveLocalDisk(c *Cluster, newAreLocal bool) bool {
+	mayBeUnrecorded := r.Disk.Serial == 0 && (newAreLocal || r.PredatesRecords())
+	return c.Image != "" && (r.Disk.IsLocal() || mayBeUnrecorded)
+}
+
+// Grace keeps VMs with their hosts while those may still return. It is the leader's policy and not part of the table,
+// so every daemon that reads the table computes the same placement from it. With the zero value, only tied VMs and
+// those with a Spec.Wait are kept.
 type Grace struct {
-	// Protects reports whether VMs with a disk on the host must do without a standby host (Machine.Next). The view
-	// that removes such a host then starts none of these VMs elsewhere.
-	Protects func(host string) bool
-	// Awaits reports whether VMs with a disk on the host may currently start on no other host.
-	Awaits func(host string) bool
-	// Holds is like Awaits, but is asked only about a VM whose record shows a local disk.
-	Holds func(host string, r *Record) bool
-	// Overdue reports whether a VM has waited for its host for as long as a positive Spec.Wait demands.
-	Overdue func(c *Cluster, m *Machine) bool
-	// SharedStorage is set if new disks are shared. The policy then covers only VMs whose records show a local disk.
-	SharedStorage bool
+	// Delays reports whether the VM with the given record must do without a standby host (Machine.Next), so that the
+	// view which removes its host does not start it elsewhere.
+	Delays func(c *Cluster, m *Machine, r *Record) bool
+	// Awaits reports whether a VM that has no host and is not tied must keep waiting for the host in Machine.Disk.
+	Awaits func(c *Cluster, m *Machine, r *Record) bool
 	// HostsMayReturn is set while hosts have time to return after the cluster was away. A VM with MarkBooting then
-	// starts on no other host, whatever its disk. No VM gets a new standby host, because the first hosts to return would
-	// get all those reservations.
+	// starts on no other host. No VM gets a new standby host, because the first hosts to return would get all those
+	// reservations.
 	HostsMayReturn bool
 
 	records *Records // PlaceWithGrace sets records to those of its table.
 }
 
-// covers reports whether the VM has a local disk, or will get one.
-func (g Grace) covers(c *Cluster, m *Machine) bool {
-	r, _ := g.records.find(m.ID)
-	return c.Image != "" && (!g.SharedStorage || r.Disk.IsLocal())
-}
-
 // deniesStandby reports whether the VM must have no standby host.
 func (g Grace) deniesStandby(c *Cluster, m *Machine) bool {
-	mayProtect := g.covers(c, m) && g.Protects != nil
-	protectsDisk := mayProtect && m.Disk != "" && g.Protects(m.Disk)
-	protected := mayProtect && g.Protects(m.Host) || protectsDisk
-	return c.Wait != 0 || protected
-}
-
-// pins reports whether a VM without a host may start only on the host that has its disk.
-func (g Grace) pins(c *Cluster, m *Machine) bool {
-	if m.Disk == "" || m.Anew {
-		return false
-	}
 	r, _ := g.records.find(m.ID)
-	if g.HostsMayReturn && r.Marks.Has(MarkBooting) {
-		return true
-	}
-	held := r.Disk.IsLocal() && g.Holds != nil && g.Holds(m.Disk, &r)
-	held = held || g.Awaits != nil && g.Awaits(m.Disk)
-	awaited := g.covers(c, m) && held
-	isOverdue := c.Wait > 0 && g.Overdue != nil && g.Overdue(c, m)
-	return c.Wait != 0 && !isOverdue || awaited
+	isDelayed := g.Delays != nil && g.Delays(c, m, &r)
+	return c.Wait != 0 || r.IsTied(c) || isDelayed
 }
 
-// DiskHosts returns the hosts that have the disk of a VM which is not assigned to them, sorted by name.
+// pins reports whether a VM without a host may start only on the host that ran it last.
+func (g Grace) pins(c *Cluster, m *Machine) bool {
+	switch r, _ := g.records.find(m.ID); {
+	case m.Disk == "" || m.Anew:
+		return false
+	case r.IsTied(c), g.HostsMayReturn && r.Marks.Has(MarkBooting):
+		return true
+	case g.Awaits == nil:
+		return c.Wait != 0
+	default:
+		return g.Awaits(c, m, &r)
+	}
+}
+
+// DiskHosts returns the hosts that last ran a VM which is not assigned to them now, sorted by name.
 func (t *Table) DiskHosts() (hosts []string) {
 	for i := range t.Clusters {
-		c := &t.Clusters[i]
-		for j := 0; j < len(c.Machines) && c.Image != ""; j++ {
-			if disk := c.Machines[j].Disk; disk != "" {
+		for j := range t.Clusters[i].Machines {
+			if disk := t.Clusters[i].Machines[j].Disk; disk != "" {
 				hosts = append(hosts, disk)
 			}
 		}
@@ -71,19 +70,12 @@ func (t *Table) DiskHosts() (hosts []string) {
 	return slices.Compact(hosts)
 }
 
-// Reunite assigns each VM that lost its host to the host that has its disk, if that host is in back. It returns t
-// itself if there is no such VM. The table must be the result of At for the view that back was taken from.
+// Reunite assigns each VM that lost its host while it should run to that same host, if the host is in back. It returns
+// t itself if there is no such VM. The table must be the result of At for the view that back was taken from.
 //
 // Unlike Place, Reunite ignores what the host offers. The VM would still run there if the network had not failed, even
-// if the host is drained or full. VMs that an operator started after the table version agreed are left to Place,
-// and so are VMs that the host gave up on.
-func (t *Table) Reunite(back map[string]Home, agreed uint64) *Table {
-	return t.ReuniteWithGrace(back, agreed, Grace{})
-}
-
-// ReuniteWithGrace is like Reunite, but only for the VMs that the grace policy covers or that have MarkBooting.
-func (t *Table) ReuniteWithGrace(back map[string]Home, agreed uint64, grace Grace) *Table {
-	grace.records = t.Records
+// if the host is drained or full. A VM with MarkQueued has no such claim, and is left to Place.
+func (t *Table) Reunite(back map[string]Home) *Table {
 	n, changed := *t, false
 	n.Clusters, n.Hosts = slices.Clone(t.Clusters), slices.Clone(t.Hosts)
 	for i := range n.Clusters {
@@ -92,14 +84,12 @@ func (t *Table) ReuniteWithGrace(back map[string]Home, agreed uint64, grace Grac
 		for j := range c.Machines {
 			m := &c.Machines[j]
 			home, isBack := back[m.Disk]
-			waits := m.Host == "" && !m.Stopped && !m.Anew
 			r, _ := t.Records.find(m.ID)
-			belongs := isBack && (grace.covers(c, m) || r.Marks.Has(MarkBooting))
-			superseded := m.Since > agreed || r.Marks.Has(MarkQueued) || m.Failed.Last == m.Disk
-			if !belongs || !waits || superseded {
+			if !isBack || m.Host != "" || m.Stopped || r.Marks.Has(MarkQueued) {
 				continue
 			}
-			m.Host, m.Disk, changed = home.Name, "", true
+			m.Host, changed = home.Name, true
+			m.normalizeDisk()
 			at, _ := slices.BinarySearchFunc(n.Hosts, home.Name, func(h Home, name string) int { return cmp.Compare(h.Name, name) })
 			n.Hosts[at] = home // Hosts lists every host that has a disk, so the entry exists.
 		}
@@ -111,19 +101,16 @@ func (t *Table) ReuniteWithGrace(back map[string]Home, agreed uint64, grace Grac
 	return &n
 }
 
-// WithStandbys returns a copy of the table for display. In it, each VM with a disk and without a standby host has the
-// one that it would have without a Grace.
+// WithStandbys returns a copy of the table for display. In it, each VM has the standby host that it would have without
+// a Grace.
 func (t *Table) WithStandbys(hosts []Host) *Table {
-	if !slices.ContainsFunc(t.Clusters, func(c Cluster) bool { return c.Image != "" }) {
-		return t
-	}
 	placed, n := t.Place(hosts), *t
 	n.Clusters = slices.Clone(t.Clusters)
 	for i := range n.Clusters {
 		c := &n.Clusters[i]
 		c.Machines = slices.Clone(c.Machines)
 		for j := range c.Machines {
-			if m, placedVM := &c.Machines[j], &placed.Clusters[i].Machines[j]; c.Image != "" && m.Next == "" && m.Host == placedVM.Host {
+			if m, placedVM := &c.Machines[j], &placed.Clusters[i].Machines[j]; m.Next == "" && m.Host == placedVM.Host {
 				m.Next = placedVM.Next
 			}
 		}

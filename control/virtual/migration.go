@@ -16,21 +16,25 @@ import (
 
 // move applies an OrderMove to the VM. It starts a live migration if an operator has named a destination, or if the
 // VM's own host asks for one. In the latter case the destination may be left for Place to choose. If no destination
-// is named, a VM without a host is allowed to start on any host, without its disk.
-func (m *Machine) move(c *Cluster, o *Order, version uint64) {
+// is named, a VM without a host is allowed to start on any host, provided that it is known to lose no disk.
+func (m *Machine) move(c *Cluster, r *Record, o *Order, version uint64) {
 	to := cmp.Or(o.To, m.Next)
 	fromOtherHost := o.Host != "" && o.Host != m.Host
 	underWay := m.Moving && (m.Next == to || o.To == "")
 	switch {
-	case m.Stopped || fromOtherHost, m.Host == "" && o.To != "":
-	case m.Host == "":
-		m.Anew = m.Disk != ""
-	case o.To == "" && o.Host == "", to == m.Host || m.Disk != "", underWay:
+	case !o.startsMigrations():
+		if r.IsPortable(c) {
+			m.endWait()
+		}
+	case m.Stopped || fromOtherHost, m.Host == "", to == m.Host || m.Disk != "", underWay:
 	case m.Moving && !m.mayRedirect(c):
 	default:
 		m.Next, m.Moving, m.Since = to, true, version
 	}
 }
+
+// IsPortable reports whether a VM of c with this record is known to find its data on any host.
+func (r *Record) IsPortable(c *Cluster) bool { return c.Image == "" || r.Disk.Shared }
 
 // mayRedirect reports whether a migrating VM can get another destination without losing its guest. A new migration
 // number makes both hosts of a handover discard their copies. It also makes a source discard the paused copy of a VM
@@ -108,9 +112,7 @@ func (t *Table) Stays(o *Order, hosts []Host) error {
 			case m.Stopped:
 				return fmt.Errorf("%s is stopped, so there is nothing to move", name)
 			case m.Host == "" && m.Disk != "":
-				return fmt.Errorf(
-					"%s is not running, so it cannot be live-migrated: it waits for %s; run rollcall vc move %[1]s without a host to start it on any host",
-					name, m.Disk)
+				return fmt.Errorf("%s is not running, so it cannot be live-migrated: it waits for %s; see rollcall vc show %[1]s", name, m.Disk)
 			case m.Host == "":
 				return fmt.Errorf("%s has no host yet", name)
 			case m.Disk != "":

@@ -83,7 +83,22 @@ func TestMoveToNamedHostLeavesWaitingVMAlone(t *testing.T) {
 			t.Errorf("a move to %s gives %v and the VMs %+v, want a refusal and no change", to.Name, err, next.Clusters[0].Machines)
 		}
 	}
-	if _, m := mustApply(t, table, Order{Kind: OrderMove, Names: "a1"}).Place(hosts).Machine("a1"); m.Host == "" {
-		t.Error("a move without a host did not end the wait")
+}
+
+func TestOnlyAbandonCostsAVMItsDisk(t *testing.T) {
+	hosts := hostsOf(3, 3, 8, 64<<30)
+	table := recordedTable(t, hosts)
+	table.Clusters[0].Wait = WaitForever
+	shared := reportDisk(table, "db1", 1, false)
+	shared.Disk.Disk.Shared = true
+	table = mustApply(t, table, shared, reportDisk(table, "db2", 1, false)).Place(nil) // The disk of db3 is not recorded.
+	for kind, want := range map[OrderKind][]bool{OrderMove: {true, false, false}, OrderAccept: {false, false, false}, OrderAbandon: {true, true, true}} {
+		var got []bool
+		for _, m := range mustApply(t, table, Order{Kind: kind, Names: "db"}).Clusters[0].Machines {
+			got = append(got, m.Anew)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("after %s, the VMs with a shared, a local and an unknown disk may leave: %v, want %v", kind, got, want)
+		}
 	}
 }

@@ -29,10 +29,14 @@ const (
 	OrderStop OrderKind = "stop"
 	// OrderDelete deletes the VMs in Names. A cluster is deleted only if it is named itself. Unknown names are ignored.
 	OrderDelete OrderKind = "delete"
-	// OrderMove live-migrates the VMs in Names to the host To. If To is empty, the only effect is that each VM stops
-	// waiting for its disk. A host may also submit the order for its own VMs by setting Host. An empty To then means
-	// any other host, for draining, and a non-empty To requests a balancing move.
+	// OrderMove live-migrates the VMs in Names to the host To. If To is empty, the only effect is that each VM with a
+	// shared disk or none stops waiting for its last host. A host may also submit the order for its own VMs by setting
+	// Host. An empty To then means any other host, for draining, and a non-empty To requests a balancing move.
 	OrderMove OrderKind = "move"
+	// OrderAbandon lets the VMs in Names start from their images if they wait for their disks, or for the hosts of those.
+	OrderAbandon OrderKind = "abandon"
+	// OrderAccept lets the VMs in Names start with the disks in their places, although those may be outdated.
+	OrderAccept OrderKind = "accept"
 	// OrderDrain marks the hosts in Names as drained. They get no new VMs and migrate their VMs away.
 	OrderDrain   OrderKind = "drain"
 	OrderUndrain OrderKind = "undrain" // OrderUndrain lets the hosts in Names get VMs again.
@@ -159,7 +163,8 @@ func (t *Table) give(o *Order) (*Table, error) {
 		s := c.Spec
 		s.Count = o.Count
 		return t.applySpec(&Order{Kind: OrderApply, Spec: &s, Network: o.Network, Taken: o.Taken})
-	case OrderStart, OrderStop, OrderDelete, OrderMove, OrderMoved, OrderStay, OrderRelease, OrderFail, OrderYield, OrderRun, OrderStable:
+	case OrderStart, OrderStop, OrderDelete, OrderAbandon, OrderAccept,
+		OrderMove, OrderMoved, OrderStay, OrderRelease, OrderFail, OrderYield, OrderRun, OrderStable:
 		return t.applyToNamed(o)
 	case OrderRestore:
 		if o.To == "" || len(o.To) > HostsMax || !printable(o.To) {
@@ -301,7 +306,7 @@ func (t *Table) applyToNamed(o *Order) (*Table, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s VMs: %w", o.Kind, err)
 	}
-	needsVMs := slices.Contains([]OrderKind{OrderStart, OrderStop, OrderMove, OrderRestore}, o.Kind)
+	needsVMs := slices.Contains([]OrderKind{OrderStart, OrderStop, OrderMove, OrderAbandon, OrderAccept, OrderRestore}, o.Kind)
 	if len(unknown) > 0 && needsVMs {
 		return nil, fmt.Errorf("%s VMs: no such VM or virtual cluster: %.200s", o.Kind, hostlist.Fold(unknown))
 	}
@@ -380,6 +385,13 @@ func (m *Machine) start(r *Record, version uint64) {
 // diskIsElsewhere is the Failure.Why of a VM that must leave its host in order to follow its disk.
 const diskIsElsewhere = "its disk is on another host"
 
+// endWait lets a VM that waits for its last host start on any host.
+func (m *Machine) endWait() {
+	if m.Host == "" && !m.Stopped {
+		m.Anew = m.Disk != ""
+	}
+}
+
 // stop stops the VM at an operator's request, in the table of the given version.
 func (m *Machine) stop(version uint64) {
 	if !m.Stopped || m.Failed.Hosts > 0 {
@@ -428,9 +440,9 @@ func (o *Order) applyToCluster(c *Cluster, chosen *selection, records *Records, 
 			continue
 		}
 		previous, deleted := m, false
+		r, _ := records.find(m.ID)
 		switch o.Kind {
 		case OrderStart:
-			r, _ := records.find(m.ID)
 			m.start(&r, version)
 		case OrderStop:
 			m.stop(version)
@@ -441,7 +453,7 @@ func (o *Order) applyToCluster(c *Cluster, chosen *selection, records *Records, 
 		case OrderFail, OrderAway, OrderYield, OrderStable, OrderRun:
 			m.applyReport(o, version)
 		case OrderFound:
-			if r, _ := records.find(m.ID); o.Finds(&r, &m) {
+			if o.Finds(&r, &m) {
 				m.followDisk(o, version)
 			}
 		case OrderRelease:
@@ -450,7 +462,9 @@ func (o *Order) applyToCluster(c *Cluster, chosen *selection, records *Records, 
 				m.Host = ""
 			}
 		case OrderMove:
-			m.move(c, o, version)
+			m.move(c, &r, o, version)
+		case OrderAbandon:
+			m.endWait()
 		case OrderMoved, OrderStay:
 			m.endMove(o)
 		case OrderDelete:

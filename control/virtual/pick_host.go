@@ -181,7 +181,7 @@ func (p *placement) compare(a, b int) int {
 
 // Crowds returns an error if more VMs would be without a host under this table than under before, or if VMs would
 // outgrow the hosts that they have. The error names the limit that is in the way. A started VM that waits for its
-// own host because of Spec.Wait is no error, because the operator has asked for that wait.
+// own host is no error, because capacity elsewhere would not help it.
 func (t *Table) Crowds(before *Table, hosts []Host) error {
 	if err := t.checkGrowth(before, hosts); err != nil {
 		return err
@@ -212,13 +212,13 @@ func (t *Table) Crowds(before *Table, hosts []Host) error {
 	return fmt.Errorf("%d VMs would have no host with enough free CPUs and memory: request fewer or smaller VMs, or stop others", more)
 }
 
-// countPinnedStarts returns the number of VMs that were stopped in before, and that Spec.Wait now keeps waiting for
+// countPinnedStarts returns the number of VMs that were stopped in before, and that must now wait for
 // their previous hosts.
 func (t *Table) countPinnedStarts(before *Table) (n int) {
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
 		for _, m := range c.Machines {
-			if m.Host != "" || m.Stopped || !(Grace{}).pins(c, &m) {
+			if m.Host != "" || m.Stopped || !(Grace{records: t.Records}).pins(c, &m) {
 				continue
 			}
 			if _, was := before.Machine(c.MachineName(&m)); was != nil && was.Stopped {

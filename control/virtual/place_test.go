@@ -333,12 +333,12 @@ func TestWaitForHost(t *testing.T) {
 	if back := table.Place(hosts).Clusters[0].Machines[0]; back.Host != first || back.Disk != "" {
 		t.Errorf("after %s returned: %+v", first, back)
 	}
-	table = mustApply(t, table, Order{Kind: OrderMove, Names: "mpi"})
+	table = mustApply(t, table, Order{Kind: OrderAbandon, Names: "mpi"})
 	if again, err := Parse(table.Encode()); err != nil || !again.Clusters[0].Machines[0].Anew {
 		t.Errorf("decoded as %+v, %v", again, err)
 	}
 	if table = table.Place(left); now().Host == "" || now().Disk != first || now().Anew {
-		t.Errorf("after the move command: %+v", now())
+		t.Errorf("after the disk was abandoned: %+v", now())
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"net/netip"
 	"slices"
-	"time"
 )
 
 // A name or an ID proves nothing about a VM, because a cluster that continues from an older table, or from none,
@@ -76,24 +75,27 @@ type Record struct {
 	bits    uint8  // bits is the prefix length of the network from which the address came, or 0 if there was none.
 }
 
+// PredatesRecords reports whether the VM is older than the table's records. It may then have a disk that no host has
+// reported.
+func (r *Record) PredatesRecords() bool { return r.Identity.Salt == 0 }
+
 // Marks is a set of facts about a VM.
 type Marks uint8
 
 // These are the marks.
 const (
-	// MarkDeleted means that an operator has ended the VM with a command that also deletes its disk.
-	MarkDeleted  Marks = 1 << iota
+	// MarkAccept means that an operator allows the VM to start with the older disk in its place. In the record of a VM that
+	// has ended, it means nothing.
+	MarkAccept   Marks = 1 << iota
 	MarkUnusable       // MarkUnusable means that the VM cannot start because of its disk or its image.
 	MarkMissing        // MarkMissing means that the host on which the table expects the newest disk has no disk there.
 	// MarkCopied means that another host has a copy of the newest disk. The disk's host then raises the revision.
 	MarkCopied
 	MarkRestoring // MarkRestoring means that the VM was stopped for a restore, so its disk may not be in place yet.
-	MarkReplace   // MarkReplace means that an operator allows the VM's host to replace the unusable disk.
-	// MarkQueued means that a VM with a local disk is not known to have run since an operator started it, or since the
-	// host of that disk could not run it. It has no claim to that host's capacity, and waits for it without a limit.
+	MarkReplace   // MarkReplace means that an operator allows the VM's host to start it with a new disk.
+	// MarkQueued means that the VM has had no host since it was stopped, so it has no claim to its last host's capacity.
 	MarkQueued
-	// MarkBooting means that the host in Machine.Disk has not been in the view since the cluster was away, or since it
-	// was lost together with other hosts. A VM with a local disk waits for that host without a limit.
+	// MarkBooting means that the host in Machine.Disk has not been in the view since the cluster was away.
 	MarkBooting
 )
 
@@ -107,11 +109,6 @@ func (m Marks) With(mark Marks, set bool) Marks {
 	}
 	return m &^ mark
 }
-
-// BootWait is how long a root of release 0.7 lets a VM with MarkBooting and a local disk wait for its host.
-//
-// Deprecated: Such a VM waits without a limit.
-const BootWait = 15 * time.Minute
 
 // endedRunsMax is the number of runs of ended VMs that a table keeps. A host that returns after its VM's record was
 // dropped retains the disk indefinitely.
@@ -233,12 +230,12 @@ func (t *Table) WithRecords(network netip.Prefix) *Table {
 		n := *t
 		n.Records, t = &Records{}, &n
 	}
-	return t.withEdits(t.editsForMembership(network, 0, 0, nil))
+	return t.withEdits(t.editsForMembership(network, 0, nil))
 }
 
 // editsForMembership returns the edits that give new VMs a record with the given salt, and that end the records of
-// removed VMs with the given marks. newMarks holds the marks of new VMs, by name.
-func (t *Table) editsForMembership(network netip.Prefix, salt uint32, endMarks Marks, newMarks map[string]Marks) (edits recordEdits) {
+// removed VMs. newMarks holds the marks of new VMs, by name.
+func (t *Table) editsForMembership(network netip.Prefix, salt uint32, newMarks map[string]Marks) (edits recordEdits) {
 	var ids []uint64
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
@@ -256,7 +253,7 @@ func (t *Table) editsForMembership(network netip.Prefix, salt uint32, endMarks M
 	}
 	slices.Sort(ids)
 	for _, run := range t.Records.Runs {
-		ended := Record{Identity: run.Identity, Marks: endMarks, Ended: max(t.Version, 1)}
+		ended := Record{Identity: run.Identity, Lost: run.Lost, Ended: max(t.Version, 1)}
 		at, _ := slices.BinarySearch(ids, run.First)
 		for first := run.First; run.Ended == 0 && first <= run.Last; at++ {
 			next := run.Last + 1 // next is the first ID from first on that is not a gap.
@@ -272,52 +269,18 @@ func (t *Table) editsForMembership(network netip.Prefix, salt uint32, endMarks M
 	return edits
 }
 
-// HasLocalDisks reports whether any VM is known to have a local disk.
-func (t *Table) HasLocalDisks() bool {
-	return t.Records != nil && slices.ContainsFunc(t.Records.Runs, func(r Run) bool { return r.Disk.IsLocal() })
-}
-
-// WithHostsAwaited returns the table with MarkBooting set for each VM that depends on a host. That is a VM with a local
-// disk, or one that was running according to before, the last table from before the cluster was away. The table must
-// have records.
-func (t *Table) WithHostsAwaited(before *Table) *Table {
+// WithWaitsMarked returns the table with MarkQueued and MarkBooting brought up to date, or t itself if they are. now is
+// the result of At for t, and isPresent reports whether a host is in that view. away is set if the cluster is away, or
+// has been since t was drawn up.
+func (t *Table) WithWaitsMarked(now *Table, away bool, isPresent func(host string) bool) *Table {
 	var edits recordEdits
-	for i := range before.Clusters {
-		for _, m := range before.Clusters[i].Machines {
-			wasRunning := m.Host != "" && m.Disk == "" && !m.Stopped
-			if r, _ := t.Records.find(m.ID); wasRunning || r.Disk.IsLocal() {
-				r.Marks |= MarkBooting
-				edits.set(m.ID, r)
-			}
-		}
-	}
-	return t.withEdits(edits)
-}
-
-// Loss describes the hosts that are missing from a view. The zero value means that at most one was lost recently.
-type Loss struct {
-	Several bool // Several is set if hosts were lost together, or after a stall. VMs with a local disk then wait.
-	All     bool // All is set if no host is left. All VMs that should run then wait for their hosts.
-}
-
-// WithWaitsUpdated is WithWaitsAfter for the loss of several hosts if restarted is set, and of none otherwise.
-func (t *Table) WithWaitsUpdated(restarted bool, isPresent func(host string) bool) *Table {
-	return t.WithWaitsAfter(Loss{Several: restarted}, isPresent)
-}
-
-// WithWaitsAfter returns a placed table with MarkQueued and MarkBooting brought up to date, or t itself if they are.
-// isPresent reports whether a host is in the view.
-func (t *Table) WithWaitsAfter(loss Loss, isPresent func(host string) bool) *Table {
-	var edits recordEdits
-	for i := range t.Clusters {
-		for _, m := range t.Clusters[i].Machines {
+	for i := range now.Clusters {
+		for _, m := range now.Clusters[i].Machines {
 			r, found := t.Records.find(m.ID)
-			before, absent := r.Marks, m.Disk != "" && !isPresent(m.Disk)
-			needsDisk := !m.Stopped && r.Disk.IsLocal()
-			begins := (loss.Several && needsDisk) || (loss.All && !m.Stopped)
-			isRefused := needsDisk && isPresent(m.Disk)
-			r.Marks = r.Marks.With(MarkBooting, absent && (begins || before.Has(MarkBooting)))
-			r.Marks = r.Marks.With(MarkQueued, (m.Host == "" && isRefused) || before.Has(MarkQueued))
+			before := r.Marks
+			lacksLastHost := !m.Stopped && m.Disk != "" && !isPresent(m.Disk)
+			r.Marks = r.Marks.With(MarkBooting, lacksLastHost && (away || before.Has(MarkBooting)))
+			r.Marks = r.Marks.With(MarkQueued, m.Host == "" && (m.Stopped || before.Has(MarkQueued)))
 			if found && r.Marks != before {
 				edits.set(m.ID, r)
 			}
@@ -335,16 +298,9 @@ func (t *Table) WithAllBooting() *Table {
 	return t.withEdits(edits)
 }
 
-// BootingHosts returns the hosts for which VMs with MarkBooting wait. A host may be listed more than once.
-func (t *Table) BootingHosts() (hosts []string) {
-	for i := range t.Clusters {
-		for _, m := range t.Clusters[i].Machines {
-			if r, _ := t.Records.find(m.ID); r.Marks.Has(MarkBooting) && m.Disk != "" {
-				hosts = append(hosts, m.Disk)
-			}
-		}
-	}
-	return hosts
+// HasBootingHosts reports whether any VM has MarkBooting.
+func (t *Table) HasBootingHosts() bool {
+	return t.Records != nil && slices.ContainsFunc(t.Records.Runs, func(r Run) bool { return r.Marks.Has(MarkBooting) })
 }
 
 // WithoutNeedlessWaits returns the table in which no VM with a shared disk waits for a host that can never return,

@@ -9,7 +9,7 @@ import "cmp"
 //   - A VM shows a loss whenever it continues with a disk that is not known to contain its latest data.
 
 // marksOfPlace describe the host on which the table expects the disk, so they end when the disk is found.
-const marksOfPlace = MarkUnusable | MarkMissing | MarkCopied | MarkReplace
+const marksOfPlace = MarkUnusable | MarkMissing | MarkCopied | MarkReplace | MarkAccept
 
 // DiskHost returns the host on which the table expects the VM's newest disk, or "" if there is none.
 func (m *Machine) DiskHost() string { return cmp.Or(m.Disk, m.Host) }
@@ -49,7 +49,7 @@ func (r *Record) setDisk(d *DiskReport) {
 	case d.Blank:
 		r.noteLoss(max(r.Disk.Serial, 1))
 	}
-	r.Disk, r.Marks = next, r.Marks&^marksOfPlace.With(MarkQueued, d.Ran)
+	r.Disk, r.Marks = next, r.Marks&^marksOfPlace
 }
 
 // noteLoss records that the VM lacks the data of a disk. An earlier loss takes precedence.

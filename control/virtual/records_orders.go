@@ -85,9 +85,8 @@ func (t *Table) updateRecords(before *Table, o *Order) *Table {
 		if o.Key != "" {
 			salt = uint32(hashOfKey("command", o.Key))
 		}
-		deletesDisks := o.Kind != OrderApply // A VM that a file omits keeps its disk, because the file may be wrong.
-		edits = t.editsForMembership(o.Network.Addresses, salt, MarkDeleted.With(MarkDeleted, deletesDisks), o.marksOfNamesakes())
-	case OrderStart, OrderStop, OrderRestore, OrderMove, OrderRun, OrderFound:
+		edits = t.editsForMembership(o.Network.Addresses, salt, o.marksOfNamesakes())
+	case OrderStart, OrderStop, OrderRestore, OrderAbandon, OrderAccept, OrderRun, OrderFound:
 		edits = t.editsForNamed(before, o)
 	}
 	n := t.withEdits(edits)
@@ -148,17 +147,14 @@ func (r *Record) apply(o *Order, m *Machine) {
 	switch o.Kind {
 	case OrderStart:
 		r.Shutdown, r.Marks = 0, r.Marks&^MarkRestoring
-		if m.Stopped && m.Host == "" && r.Disk.IsLocal() {
-			r.Marks |= MarkQueued
-		}
 	case OrderStop:
-		r.Marks &^= MarkReplace
+		r.Marks &^= MarkReplace | MarkAccept
 		r.Shutdown = uint32(o.Count) // Even a VM without a host may still run on one that is out of the view.
 	case OrderRestore:
 		r.Shutdown, r.Marks = 0, r.Marks&^marksOfPlace|MarkRestoring
-	case OrderMove:
-		if !o.startsMigrations() && m.Host != "" && r.Marks.Has(MarkUnusable) {
-			r.Marks |= MarkReplace
+	case OrderAbandon, OrderAccept:
+		if m.Host != "" && r.Marks.Has(MarkUnusable) {
+			r.Marks = r.Marks.With(MarkReplace, o.Kind == OrderAbandon).With(MarkAccept, o.Kind == OrderAccept)
 		}
 	case OrderDismiss:
 		r.Lost = 0

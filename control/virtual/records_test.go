@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -19,6 +20,8 @@ func recordedTable(t *testing.T, hosts []Host) *Table {
 	return mustApply(t, empty, Order{Kind: OrderCreate, Spec: s, Key: "key", Network: smallNetwork}).Place(hosts)
 }
 
+func always(*Cluster, *Machine, *Record) bool { return true }
+
 func recordNamed(table *Table, name string) Record { return table.RecordOf(table.Machine(name)) }
 
 // reportDisk returns the report of a VM's host on a local disk.
@@ -29,14 +32,15 @@ func reportDisk(table *Table, name string, serial uint32, blank bool) Order {
 	return Order{Kind: OrderDisk, Names: name, Host: m.Host, Disk: report}
 }
 
-func TestOnlyNamedDeletionsAreRecordedAsSuch(t *testing.T) {
+// TestNoRemovalLetsHostsDeleteDisks also covers hosts of release 0.8, for which a mark on an ended VM means a deletion.
+func TestNoRemovalLetsHostsDeleteDisks(t *testing.T) {
 	table := recordedTable(t, nil)
 	smaller := table.Clusters[0].Spec
 	smaller.Count = 2
 	for _, o := range []Order{{Kind: OrderApply, Spec: &smaller}, {Kind: OrderScale, Names: "db", Count: 2}, {Kind: OrderDelete, Names: "db3"}} {
 		next := mustApply(t, table, o)
 		r, found := next.Records.find(3)
-		if !found || r.Ended == 0 || r.Marks.Has(MarkDeleted) == (o.Kind == OrderApply) || r.Identity != recordNamed(table, "db3").Identity {
+		if !found || r.Ended == 0 || r.Marks != 0 || r.Identity != recordNamed(table, "db3").Identity {
 			t.Errorf("%s leaves the record %+v", o.Kind, r)
 		}
 		if recordNamed(next, "db2") != recordNamed(table, "db2") {
@@ -51,6 +55,31 @@ func TestOlderTableGivesNewIdentities(t *testing.T) {
 	second := mustApply(t, old, Order{Kind: OrderScale, Names: "db", Count: 4, Key: "second"})
 	if a, b := recordNamed(first, "db4").Identity, recordNamed(second, "db4").Identity; a == b {
 		t.Errorf("two VMs with the same name and ID have the identity %+v", a)
+	}
+}
+
+func TestLossOutlastsItsVM(t *testing.T) {
+	table := recordedTable(t, hostsOf(2, 2, 8, 64<<30))
+	table = mustApply(t, table, reportDisk(table, "db3", 1, false), reportDisk(table, "db3", 2, true), Order{Kind: OrderDelete, Names: "db"})
+	if r, _ := table.Records.find(3); r.Ended == 0 || r.Lost != 1 {
+		t.Errorf("the record of the deleted VM has forgotten the loss: %+v", r)
+	}
+}
+
+func TestLatestDecisionOnUnusableDiskWins(t *testing.T) {
+	table := recordedTable(t, hostsOf(2, 2, 8, 64<<30))
+	unusable := reportDisk(table, "db1", 1, false)
+	unusable.Disk.Unusable = true
+	table = mustApply(t, table, reportDisk(table, "db1", 1, false), unusable)
+	for _, step := range []struct {
+		kind OrderKind
+		want Marks
+	}{{OrderMove, 0}, {OrderAbandon, MarkReplace}, {OrderAccept, MarkAccept}, {OrderStop, 0}} {
+		table = mustApply(t, table, Order{Kind: step.kind, Names: "db"})
+		got := []Marks{recordNamed(table, "db1").Marks, recordNamed(table, "db2").Marks}
+		if want := []Marks{MarkUnusable | step.want, 0}; !slices.Equal(got, want) {
+			t.Errorf("after %s, the marks are %v, want %v", step.kind, got, want)
+		}
 	}
 }
 
@@ -69,7 +98,7 @@ func TestOlderLeaderCarriesRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	repaired := back.WithRecords(smallNetwork.Addresses)
-	if r, _ := repaired.Records.find(2); r.Ended == 0 || r.Marks.Has(MarkDeleted) {
+	if r, _ := repaired.Records.find(2); r.Ended == 0 || r.Marks != 0 {
 		t.Errorf("the VM that the older leader removed has the record %+v", r)
 	}
 	if recordNamed(repaired, "db1") != recordNamed(table, "db1") || recordNamed(repaired, "web1").Identity != recordNamed(back, "web1").Identity {
@@ -240,7 +269,7 @@ func TestTableOfDocumentedSizeFits(t *testing.T) {
 		create(fmt.Sprintf("c%dx", i), 250)
 	}
 	hosts, random, rank := hostsOf(5000, 250, 16, 64<<30), rand.New(rand.NewPCG(1, 0)), map[string]int{}
-	table = table.PlaceWithGrace(hosts, Grace{Protects: func(string) bool { return true }})
+	table = table.PlaceWithGrace(hosts, Grace{Delays: always})
 	for _, h := range hosts {
 		rank[h.Name] = random.IntN(100)
 	}
@@ -272,7 +301,7 @@ func TestTableOfDocumentedSizeFits(t *testing.T) {
 	for _, percent := range []int{50, 100} {
 		lost := table.At(func(h Home) bool { return rank[h.Name] >= percent })
 		isPresent := func(host string) bool { return rank[host] >= percent }
-		check(fmt.Sprint("while ", percent, "% of the hosts boot"), lost.WithWaitsUpdated(true, isPresent))
+		check(fmt.Sprint("while ", percent, "% of the hosts boot"), lost.WithWaitsMarked(lost, true, isPresent))
 	}
 	for _, c := range table.Clusters {
 		table = mustGive(t, table, Order{Kind: OrderStop, Names: c.Name})
@@ -303,9 +332,8 @@ func FuzzParseRecords(f *testing.F) {
 func TestGraceCoversLocalDisksAfterStorageIsShared(t *testing.T) {
 	hosts := hostsOf(4, 4, 8, 64<<30)
 	table := recordedTable(t, hosts)
-	always := func(string) bool { return true }
 	table = mustApply(t, table, reportDisk(table, "db1", 1, false))
-	table = table.PlaceWithGrace(hosts, Grace{Protects: always, Awaits: always, SharedStorage: true})
+	table = table.PlaceWithGrace(hosts, Grace{})
 	if vms := table.Clusters[0].Machines; vms[0].Next != "" || vms[1].Next == "" {
 		t.Errorf("only the VM with a local disk must lack a standby host: %+v", vms)
 	}

@@ -50,8 +50,9 @@ type Spec struct {
 	// Hosts is a hostlist of the hosts that may run the VMs. If it is empty, all hosts may.
 	Hosts string `json:"hosts,omitempty"`
 
-	// Wait is how many seconds a VM waits for the host that has its disk, after that host has left the view, before
-	// another host starts the VM from its image. With WaitForever, the VM waits until an operator submits an OrderMove.
+	// Wait is how many seconds a VM waits for a host that has left the view, before another host starts it. A positive
+	// value marks a VM with a local disk as disposable, because the other host starts it from its image. With 0, such a VM
+	// waits until an operator submits an OrderAbandon. WaitForever keeps a VM with a shared disk waiting too.
 	Wait int `json:"wait_for_host,omitempty"`
 
 	// SSHKeys holds the public keys with which users can log in to the VMs, one on each line. Releases up to 0.7

@@ -59,7 +59,7 @@ type Machine struct {
 	// Disk is the host that ran the VM last and keeps its disk until Host reports the VM as running. It is empty if
 	// that host is Host, or if there is none.
 	Disk string
-	// Anew allows a host other than Disk to start the VM from its image, although the VM would otherwise wait. It
+	// Anew allows a host other than Disk to start the VM, although the VM would otherwise wait. It
 	// ends when the VM gets a host, or is stopped and started.
 	Anew   bool
 	Moving bool    // Moving is set while Host live-migrates the VM to Next. Since then identifies the migration.
@@ -127,18 +127,6 @@ func (t *Table) Waiting() (n int) {
 		}
 	}
 	return n
-}
-
-// Lacks reports whether any VM that should run has its disk on a host that is not in hosts.
-//
-// Deprecated: Each VM waits only for its own host. Use [Table.BootingHosts].
-func (t *Table) Lacks(hosts map[string]bool) bool {
-	return slices.ContainsFunc(t.Clusters, func(c Cluster) bool {
-		return slices.ContainsFunc(c.Machines, func(m Machine) bool {
-			at := cmp.Or(m.Disk, m.Host)
-			return !m.Stopped && at != "" && !hosts[at]
-		})
-	})
 }
 
 // Waits reports whether any cluster has a non-zero Spec.Wait.

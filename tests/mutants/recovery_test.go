@@ -237,7 +237,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name: "a restarted root admits a group unchanged if the group's generation is not below the root's range",
-		patches: []patch{ignoresReservedRanges, ignoresLostHosts, {"internal/placement/scheduler.go", "&& ballot.Term() != 0",
+		patches: []patch{ignoresReservedRanges, ignoresIsolation, {"internal/placement/scheduler.go", "&& ballot.Term() != 0",
 			"&& ballot.Term() != 0 && (l.proposer.Roster().At(slot) != nil || int(ballot.Generation()) <= 64*(int(l.proposer.Ballot().Generation())-1))"}},
 		check: "uplinks", breaks: "V1", seeds: "1200",
 	},

@@ -18,49 +18,44 @@ var vmMutants = []mutant{
 		check:   "sim", breaks: "V5", seeds: "1000",
 	},
 	{
-		name:    "a VM with a local disk has a standby host",
-		patches: []patch{{"virtual/grace.go", "&& g.Protects != nil", "&& false"}},
+		name:    "a VM has a standby host despite the grace period",
+		patches: []patch{{"virtual/grace.go", `g.Delays != nil &&`, `false &&`}},
 		check:   "explore TestWalksWithLocalDisks", breaks: "V6",
 	},
 	{
 		name:    "the grace period ends after half its length",
-		patches: []patch{{"internal/placement/grace_period.go", "host.since.Add(n.Cfg.VirtualGrace)", "host.since.Add(n.Cfg.VirtualGrace / 2)"}},
+		patches: []patch{{"internal/placement/grace_period.go", `max(n.Cfg.VirtualGrace,`, `max(n.Cfg.VirtualGrace/2,`}},
 		check:   "sim TestVMsWaitForTheirGroup", breaks: "V6",
+	},
+	{
+		name:    "a VM fails over during network maintenance",
+		patches: []patch{{"internal/placement/grace_period.go", `return n.Cfg.Announced.Maintenance[m.Disk] || `, `return `}},
+		check:   "sim TestMaintenanceSuspendsTheGracePeriod", breaks: "VMs left their hosts",
+	},
+	{
+		name:    "VMs ignore wait_for_host",
+		patches: []patch{{"internal/placement/grace_period.go", `time.Duration(c.Wait)*time.Second`, `0*time.Duration(c.Wait)`}},
+		check:   "sim TestWaitForHost", breaks: "within 19 s",
+	},
+	{
+		name:    "a root that is alone in its view takes all VMs over",
+		patches: []patch{{"internal/placement/away.go", `nodes <= 1 || `, `nodes < 0 || `}},
+		check:   "sim TestIsolatedRootMovesNoVM", breaks: "VMs left their hosts",
+	},
+	{
+		name:    "after the root's isolation the first hosts to return get all VMs",
+		patches: []patch{{"internal/placement/away.go", `if v.isolated || wasIsolated {`, `if false && wasIsolated {`}},
+		check:   "sim TestVMsStayWithHostsThatLostTheirHead", breaks: "the placement changed",
 	},
 	{
 		name:    "the grace period runs while the root is stalled",
 		patches: []patch{{"internal/placement/grace_period.go", "host.since == 0 || interrupted", "host.since == 0 || false && interrupted"}},
-		check:   "sim TestStallDoesNotCountAsGracePeriod", breaks: "VMs lost their disks",
+		check:   "sim TestStallDoesNotCountAsGracePeriod", breaks: "VMs left their hosts",
 	},
 	{
 		name:    "a VM does not return to a drained host",
-		patches: []patch{{"internal/placement/grace_period.go", "reunited != next", "false && reunited != next"}},
+		patches: []patch{{"internal/placement/grace_period.go", "reunited != now", "false && reunited != now"}},
 		check:   "sim TestVMReturnsToItsDrainedHost", breaks: "V6",
-	},
-	{
-		name:    "a VM starts without its disk during network maintenance",
-		patches: []patch{{"internal/placement/grace_period.go", "return cfg.Announced.Maintenance[host] || ", "return "}},
-		check:   "sim TestMaintenanceSuspendsTheGracePeriod", breaks: "VMs lost their disks",
-	},
-	{
-		name:    "wait_for_host ends during network maintenance",
-		patches: []patch{{"virtual/grace.go", "|| awaited", "|| awaited && !isOverdue"}},
-		check:   "sim TestMaintenanceOutlastsWaitForHost", breaks: "VMs lost their disks",
-	},
-	{
-		name:    "a VM leaves its disk on a host that is in the view",
-		patches: []patch{{"internal/placement/grace_period.go", "return present || ", "return "}},
-		check:   "sim TestVMWaitsForItsUnavailableHost", breaks: "VMs lost their disks",
-	},
-	{
-		name:    "a VM does not wait for its host to boot",
-		patches: []patch{{"internal/placement/grace_period.go", "virtual.MarkBooting|virtual.MarkQueued", "virtual.MarkQueued"}},
-		check:   "sim TestVMWaitsForSlowHostAfterPowerFailure", breaks: "VMs lost their disks",
-	},
-	{
-		name:    "a file that removes a VM also deletes its disk",
-		patches: []patch{{"virtual/records_orders.go", "o.Kind != OrderApply", "true"}},
-		check:   "../control/virtual TestOnlyNamedDeletionsAreRecordedAsSuch", breaks: "apply leaves the record",
 	},
 	{
 		name:    "a cluster that continues from an older table reuses identities",
@@ -125,11 +120,6 @@ var vmMutants = []mutant{
 		name:    "draining the source of a handover makes it discard its copy",
 		patches: []patch{{"virtual/migration.go", " && !m.InHandover() })", " })"}},
 		check:   "../control/virtual TestUnfitSourceKeepsItsCopy", breaks: "drained: the source must discard",
-	},
-	{
-		name:    "VMs do not wait for their hosts",
-		patches: []patch{{"virtual/grace.go", "c.Wait != 0 && !isOverdue", "false && !isOverdue"}},
-		check:   "sim TestWaitForHost", breaks: "within 19 s",
 	},
 	{
 		name:    "a host's report from before its absence makes another host discard a disk",
@@ -248,33 +238,23 @@ var vmMutants = []mutant{
 	},
 	{
 		name:    "after a power failure the hosts that boot first get all VMs",
-		patches: []patch{{"virtual/grace.go", "if g.HostsMayReturn && ", "if false && "}},
+		patches: []patch{{"virtual/grace.go", ", g.HostsMayReturn && ", ", false && "}},
 		check:   "sim TestPlacementSurvivesPowerFailure", breaks: "the placement changed",
 	},
 	{
 		name:    "after a reboot of the head nodes the hosts that return first get all VMs",
-		patches: []patch{awaitsOnlyInNewInstance, ignoresLostHosts},
+		patches: []patch{awaitsOnlyInNewInstance, ignoresIsolation},
 		check:   "one-head-vms", breaks: "V8", seeds: "30",
 	},
 	{
 		name:    "after three head nodes have lost their quorum the hosts that return first get all VMs",
-		patches: []patch{awaitsOnlyInNewInstance, ignoresLostHosts},
+		patches: []patch{awaitsOnlyInNewInstance, ignoresIsolation},
 		check:   "three-heads-vms", breaks: "V8", seeds: "100",
-	},
-	{
-		name:    "a VM does not resume on a drained host after the cluster was away",
-		patches: []patch{{"virtual/grace.go", "(grace.covers(c, m) || r.Marks.Has(MarkBooting))", "grace.covers(c, m)"}},
-		check:   "sim TestVMsResumeAsTheyRan", breaks: "the placement changed",
 	},
 	{
 		name:    "a table records the end of VMs that still exist",
 		patches: []patch{{"virtual/records.go", "if at < len(ids) {", "if false {"}},
 		check:   "one-head-vms", breaks: "V5", seeds: "10",
-	},
-	{
-		name:    "a local disk gets only the grace period after a reboot of the head nodes",
-		patches: []patch{awaitsOnlyInNewInstance, ignoresLostHosts},
-		check:   "sim TestLocalDiskAwaitsHostThatDiedMeanwhile", breaks: "lost its disk",
 	},
 	{
 		name:    "the root does not check that all daemons of a group can read a table",
@@ -338,9 +318,9 @@ var awaitsOnlyInNewInstance = patch{
 	"internal/placement/away.go", " || rules.Ballot(t.Ballot).Generation() != l.proposer.Ballot().Generation()", "",
 }
 
-// ignoresLostHosts disables the rule for hosts that are lost together. That rule usually also applies after the cluster
-// was away, because the root then sees no host at first.
-var ignoresLostHosts = patch{"internal/placement/losses.go", "Several: recent > 1, All: s.all", "Several: recent < 0"}
+// ignoresIsolation disables the rule for an isolated root. That rule usually also applies after the cluster was away,
+// because the root then sees no host at first.
+var ignoresIsolation = patch{"internal/placement/away.go", "return v.isolated || ", "return "}
 
 // forgetsConfirmed makes a root forget a confirmed command immediately, as it otherwise does after 1,024 further ones.
 // Only the other rules against delayed duplicates then protect the table.

@@ -26,7 +26,9 @@ func drawHeadsWithVMs(heads int) func(seed uint64) Options {
 		o.Virtual = true
 		o.SparedHosts = o.Hosts - exposed
 		if o.LocalDisks = r.IntN(3) == 0; o.LocalDisks {
-			o.Grace = logUniform(r, time.Second, time.Minute)
+			o.Grace, o.ReportsDisks = logUniform(r, time.Second, time.Minute), true
+		} else if seed%2 == 0 {
+			o.Grace = 10 * time.Second // This is the default.
 		}
 		o.setTiming(100*time.Millisecond, logUniform(r, 100*time.Microsecond, 10*time.Millisecond))
 		o.planHeadWork(r, exposed, []Fault{

@@ -20,6 +20,7 @@ var Kinds = []Kind{
 	{"stalls", "TestSeedsOfStalls", DrawStalls},
 	{"relays", "TestSeedsWithRelays", drawRelays},
 	{"local-disks", "TestSeedsWithLocalDisks", drawLocalDisks},
+	{"grace", "TestSeedsWithGracePeriod", drawGracePeriod},
 	{"moments", "TestSeedsOfMoments", drawMoments},
 	{"restarts", "TestSeedsOfRestarts", drawRestarts},
 	{"votes", "TestSeedsOfVotes", drawVotes},
@@ -66,6 +67,14 @@ func drawLocalDisks(seed uint64) Options {
 	}
 	o.Virtual, o.Pauses = o.Class != Calm, false
 	o.LocalDisks, o.Grace = true, time.Duration(10+seed%90)*o.Interval
+	return o
+}
+
+// drawGracePeriod is like drawLocalDisks, but the hosts either report their disks or share them.
+func drawGracePeriod(seed uint64) Options {
+	o := drawLocalDisks(seed)
+	o.LocalDisks = seed%3 != 0
+	o.ReportsDisks = o.LocalDisks
 	return o
 }
 

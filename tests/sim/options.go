@@ -95,7 +95,9 @@ type Options struct {
 	Virtual   bool // Virtual makes the hosts run VMs and receive random commands for them.
 	// LocalDisks means that the hosts do not share the disks of their VMs.
 	LocalDisks bool `json:",omitzero"`
-	// Grace is the time for which VMs with local disks wait for their hosts.
+	// ReportsDisks makes the hosts report those disks, so that the table ties their VMs.
+	ReportsDisks bool `json:",omitzero"`
+	// Grace is the time for which every VM waits for its host.
 	Grace  time.Duration `json:",omitzero"`
 	Pauses bool          // Pauses treats the hosts themselves as VMs, and pauses them at random.
 

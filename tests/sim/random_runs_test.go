@@ -95,6 +95,12 @@ func TestSeedsWithLocalDisks(t *testing.T) {
 	playSeeds(t, drawLocalDisks, 100)
 }
 
+// TestSeedsWithGracePeriod plays random runs whose VMs have recorded local disks, or shared ones.
+func TestSeedsWithGracePeriod(t *testing.T) {
+	must.NeedTime(t)
+	playSeeds(t, drawGracePeriod, 60)
+}
+
 // TestSeedsOfMoments plays random runs whose faults come at moments of the protocol.
 func TestSeedsOfMoments(t *testing.T) {
 	must.NeedTime(t)

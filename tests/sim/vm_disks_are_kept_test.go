@@ -9,19 +9,26 @@ import (
 	"rollcall/control/virtual"
 )
 
-// This file checks that a VM waits for the host of its local disk until the grace period ends (V5, V6).
+// This file checks that a VM waits for its host until the grace period ends (V6).
 
-// withLocalDisks starts one group of five, or several groups of three, with one VM on each host.
-func withLocalDisks(t *testing.T, groups int, grace time.Duration) scenario {
+// withSharedDisks starts one group of five, or several groups of three, with one VM on each host.
+func withSharedDisks(t *testing.T, groups int, grace time.Duration) scenario {
+	t.Helper()
+	return withOneVMPerHost(t, groups, Options{Grace: grace}, 0)
+}
+
+// withOneVMPerHost is like withSharedDisks, with Grace and LocalDisks from disks, and with the given Spec.Wait.
+func withOneVMPerHost(t *testing.T, groups int, disks Options, wait int) scenario {
 	t.Helper()
 	o, start := defaults(11), startGroupWith
 	if groups > 1 {
 		o, start = multiGroup(groups, 3), startCluster
 	}
-	o.Virtual, o.LocalDisks, o.Grace = true, true, grace
+	o.Virtual, o.LocalDisks, o.Grace = true, disks.LocalDisks, disks.Grace
 	o.Kernel = true // so that a root whose daemon is frozen stays the root
 	s := start(t, o)
-	s.vmChecker.Create(s.hosts[0].machines, "vc", len(s.hosts), "")
+	spec := &virtual.Spec{Name: "vc", Count: len(s.hosts), Image: "/disk.qcow2", CPUs: 1, Memory: 1 << 30, Wait: wait}
+	s.vmChecker.Order(s.hosts[0].machines, "vc", virtual.Order{Kind: virtual.OrderCreate, Spec: spec})
 	s.awaitVMs(len(s.hosts), s.hosts...)
 	s.Run(time.Second)
 	return s
@@ -29,8 +36,8 @@ func withLocalDisks(t *testing.T, groups int, grace time.Duration) scenario {
 
 // inEachLayout runs a test with one group and with three.
 func inEachLayout(t *testing.T, grace time.Duration, test func(t *testing.T, s scenario)) {
-	t.Run("one group", func(t *testing.T) { test(t, withLocalDisks(t, 1, grace)) })
-	t.Run("three groups", func(t *testing.T) { test(t, withLocalDisks(t, 3, grace)) })
+	t.Run("one group", func(t *testing.T) { test(t, withSharedDisks(t, 1, grace)) })
+	t.Run("three groups", func(t *testing.T) { test(t, withSharedDisks(t, 3, grace)) })
 }
 
 const testGrace = 10 * time.Second
@@ -45,7 +52,7 @@ func (s scenario) keepsVMsInPlace(fault func()) {
 	s.Run(2 * testGrace)
 	s.awaitVMs(len(s.hosts), s.hosts...)
 	if after := s.placement(s.hosts[0]); !maps.Equal(before, after) {
-		s.t.Errorf("VMs lost their disks: they were on %v and are on %v", before, after)
+		s.t.Errorf("VMs left their hosts: they were on %v and are on %v", before, after)
 	}
 }
 
@@ -54,7 +61,7 @@ func (s scenario) restartsAfter(d time.Duration, absent ...*host) {
 	s.t.Helper()
 	restarted := func() bool { return s.vmsRun(s.except(absent...), len(s.hosts)) }
 	if d > time.Second && s.Until(d-time.Second, restarted) {
-		s.t.Fatalf("VMs lost their disks in less than %v", d-time.Second)
+		s.t.Fatalf("VMs left their hosts in less than %v", d-time.Second)
 	}
 	if !s.Until(2*time.Second, restarted) {
 		s.t.Fatalf("VMs still wait after %v: %v\n%s", d+time.Second, s.failure, s.Describe())
@@ -89,7 +96,7 @@ func TestVMReturnsToItsDrainedHost(t *testing.T) {
 }
 
 func TestVMsWaitForTheirGroup(t *testing.T) {
-	s := withLocalDisks(t, 3, testGrace)
+	s := withSharedDisks(t, 3, testGrace)
 	group := s.hostsIn((s.root().group + 1) % 3)
 	s.keepsVMsInPlace(func() { s.cutOff(group...); s.Run(testGrace / 4) })
 	group = s.hostsIn((s.root().group + 1) % 3)
@@ -155,7 +162,7 @@ func TestMaintenanceSuspendsTheGracePeriod(t *testing.T) {
 }
 
 func TestMaintenanceOutlastsWaitForHost(t *testing.T) {
-	s := withLocalDisks(t, 1, 0)
+	s := withSharedDisks(t, 1, 0)
 	h := s.bystander()
 	spec := h.machines.Table().Cluster("vc").Spec
 	spec.Wait = 2
@@ -165,7 +172,8 @@ func TestMaintenanceOutlastsWaitForHost(t *testing.T) {
 }
 
 func TestOperatorEndsTheGracePeriod(t *testing.T) {
-	s := withLocalDisks(t, 1, time.Hour)
+	s := withSharedDisks(t, 1, time.Hour)
+	s.recordDisks()
 	h := s.bystander()
 	s.cutOff(h)
 	s.Grace = 0 // The checker does not know that the operator ended the grace period.
@@ -173,17 +181,17 @@ func TestOperatorEndsTheGracePeriod(t *testing.T) {
 	s.restartsAfter(0, h)
 }
 
-// The view that removes a host already restarts its VMs if they have no disk, or if the grace period is 0.
+// Only without a grace period does the view that removes a host already restart its VMs.
 func TestVMsWithoutGracePeriodKeepTheirStandby(t *testing.T) {
-	for grace, want := range map[time.Duration]map[string]bool{0: {"vc": true, "diskless": true}, testGrace: {"diskless": true}} {
-		s := withLocalDisks(t, 1, grace)
+	for _, grace := range []time.Duration{0, testGrace} {
+		s := withSharedDisks(t, 1, grace)
 		s.vmChecker.Order(s.hosts[0].machines, "diskless", virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
 			Name: "diskless", Count: 5, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30,
 		}})
 		s.awaitConfirmation("diskless")
 		for _, c := range s.hosts[0].machines.Table().Clusters {
 			for _, m := range c.Machines {
-				if (m.Next != "") != want[c.Name] {
+				if (m.Next != "") != (grace == 0) {
 					t.Errorf("grace period %v: %s has the standby host %q", grace, c.MachineName(&m), m.Next)
 				}
 			}
@@ -193,7 +201,7 @@ func TestVMsWithoutGracePeriodKeepTheirStandby(t *testing.T) {
 
 // A daemon of release 0.2 cannot read a table in which a VM waits for the host of its disk.
 func TestNoGracePeriodWithADaemonThatLacksHealthDisks(t *testing.T) {
-	s := withLocalDisks(t, 1, testGrace)
+	s := withSharedDisks(t, 1, testGrace)
 	old, gone := s.followers(2)[0], s.followers(2)[1]
 	old.daemon.missingHealth = control.HealthDisks
 	old.refreshHealth()
@@ -221,4 +229,24 @@ func TestWaitForHost(t *testing.T) {
 	if !s.Until(5*time.Second, moved) {
 		t.Fatalf("the VM does not run after 24 s: %v\n%s", s.failure, s.Describe())
 	}
+}
+
+// TestIsolatedRootMovesNoVM cuts off the only head node, which keeps its quorum and is a VM host itself.
+func TestIsolatedRootMovesNoVM(t *testing.T) {
+	o := defaultTiming(withServiceNodes(1, 1, 2, 2))
+	o.Virtual, o.Grace = true, testGrace
+	s := boot(t, o)
+	s.agree(s.hosts, RecoveryTime)
+	head, lastRack := s.hosts[0], s.hosts[3:]
+	s.vmChecker.Create(head.machines, "vc", len(s.hosts), "")
+	s.awaitVMs(len(s.hosts), s.hosts...)
+	s.keepsVMsInPlace(func() {
+		s.isolate(head.id, true)
+		s.Run(2 * time.Minute)
+		each(lastRack, (*host).stopDaemon)
+		s.net.heal()
+		s.agree(s.except(lastRack...), RecoveryTime)
+		s.Run(2 * testGrace) // The late rack has more than the grace period.
+		each(lastRack, (*host).contDaemon)
+	})
 }

@@ -17,7 +17,7 @@ import (
 // setUpVMs connects the hosts to the VM checker.
 func (w *World) setUpVMs() {
 	w.vmChecker = vms.New(w.fail, func(host int, format string, args ...any) { w.tracef(host, "machines", format, args...) })
-	w.vmChecker.LocalDisks = w.LocalDisks
+	w.vmChecker.LocalDisks, w.vmChecker.ReportsDisks = w.LocalDisks, w.ReportsDisks
 	w.vmChecker.Spared = namesOfHosts(w.hosts[w.Hosts-w.SparedHosts:])
 	for _, h := range w.hosts {
 		h.machines = w.vmChecker.Add(&vms.Host{
@@ -72,10 +72,13 @@ func (l *ledger) placed(h *host, v *view.ClusterView, t *virtual.Table) {
 	l.checkGrace(k, v.Top)
 }
 
-// checkGrace checks that an epoch starts no VM without its disk before the grace period is over (V6).
+// checkGrace checks that an epoch starts no VM on another host before the grace period is over (V6).
 func (l *ledger) checkGrace(k vms.Epoch, top *view.Group) {
+	if l.w.Grace == 0 {
+		return
+	}
 	together, what := l.w.vmChecker.Abandoned(k)
-	if !l.w.LocalDisks || what == "" {
+	if what == "" {
 		return
 	}
 	decided := func(k vms.Epoch, later uint64) *decision {

@@ -17,14 +17,10 @@ import (
 	"golang.org/x/exp/apidiff"
 )
 
-var (
-	// lostComparability matches the reports about three structs that ceased to be comparable before release 0.3.
-	lostComparability = regexp.MustCompile(`^Package rollcall/control(\.Evidence|\.HostInput|/virtual\.Order): old is comparable`)
-	// growingConstant matches the reports about constants that count kinds or versions, and are meant to grow.
-	growingConstant = regexp.MustCompile(`\.(EventKinds|ProtocolVersion|States): value changed from (\d+) to (\d+)$`)
-)
+// growingConstant matches the reports about constants that count kinds or versions, and are meant to grow.
+var growingConstant = regexp.MustCompile(`\.(EventKinds|ProtocolVersion|States): value changed from (\d+) to (\d+)$`)
 
-// PublicAPI returns the packages of the source tree in dir that programs outside this module may import, flattened into
+// PublicAPI returns the packages of the source tree in dir that the manual offers to programs, flattened into
 // one. It type-checks only their declarations, because compiling every release takes minutes. The packages of the
 // standard library and of other modules come from the module that contains the working directory.
 func PublicAPI(dir string) (*types.Package, error) {
@@ -46,7 +42,7 @@ func PublicAPI(dir string) (*types.Package, error) {
 			d.files[name] = append(d.files[name], f.Syntax)
 		}
 	}
-	public := slices.DeleteFunc(slices.Sorted(maps.Keys(d.files)), func(name string) bool { return !isPublic(name) })
+	public := slices.DeleteFunc(slices.Sorted(maps.Keys(d.files)), func(name string) bool { return !isSupported(name) })
 	d.foreign, err = Importer(".", d.foreignImports(public)...)
 	if err != nil {
 		return nil, err
@@ -107,11 +103,16 @@ func isPublic(path string) bool {
 	return (len(parts) == 1 || parts[1] != "cmd" && parts[1] != "tests") && !slices.Contains(parts, "internal")
 }
 
+// isSupported reports whether a package is for users. The other public packages serve the daemon and the simulators.
+func isSupported(path string) bool {
+	return isPublic(path) && (path == Module || within(path, Module+"/view"))
+}
+
 // CheckReleased requires that programs which were written against the API of a release still compile.
 func CheckReleased(version string, released, now *types.Package) []Finding {
 	var found []Finding
 	for _, c := range apidiff.Changes(released, now).Changes {
-		if !c.Compatible && !lostComparability.MatchString(c.Message) && !reportsGrowth(c.Message) {
+		if !c.Compatible && !reportsGrowth(c.Message) {
 			found = append(found, Finding{"release " + version, c.Message})
 		}
 	}

@@ -50,13 +50,15 @@ type VirtualRecord struct {
 	// Cluster is the name of the virtual cluster. It is empty if the VMs no longer exist.
 	Cluster  string     `json:"cluster,omitempty"`
 	Number   int        `json:"number,omitempty"`   // the number in the name of the first VM, which the others follow
-	Deleted  bool       `json:"deleted,omitempty"`  // whether an operator has deleted the VMs together with their disks
+	Deleted  bool       `json:"deleted,omitempty"`  // never set, because a deleted VM retains its disk
 	Address  netip.Addr `json:"address,omitzero"`   // the address of the first VM, which the others follow
 	Serial   uint32     `json:"serial,omitempty"`   // VirtualDisk.Serial of the newest disk, or 0 if none is known
 	Shared   bool       `json:"shared,omitempty"`   // whether that disk is on shared storage
 	Revision uint32     `json:"revision,omitempty"` // VirtualDisk.Revision of that disk
 	Copied   bool       `json:"copied,omitempty"`   // whether another host has a copy of that disk with the same revision
 	Unusable bool       `json:"unusable,omitempty"` // whether that disk is missing, or the VM cannot start with it
+	// Lost is the serial number of the first disk that the VMs have run without, or 0 once an operator has dealt with that.
+	Lost uint32 `json:"lost,omitempty"`
 	// Shutdown is the number of seconds that the guests of these stopped VMs get to shut down.
 	Shutdown uint32 `json:"shutdown,omitempty"`
 }

@@ -31,10 +31,11 @@ type RetainedDisk struct {
 // RetentionReason says what the cluster has recorded about a retained disk.
 type RetentionReason string
 
-// The reasons. Only a disk with one of the first two expires.
+// The reasons. Only a disk with one of the first two can expire.
 const (
 	RetainedReplaced RetentionReason = "replaced" // the VM has since run with a newer disk
 	RetainedRemoved  RetentionReason = "removed"  // the VM was removed
+	RetainedLost     RetentionReason = "lost"     // the VM has run without this data, and the loss is not dismissed
 	RetainedUnused   RetentionReason = "unused"   // the VM exists, and is not known to have a newer disk
 	RetainedUnknown  RetentionReason = "unknown"  // the cluster has no record of the VM
 )

@@ -41,8 +41,9 @@ type VirtualSpec struct {
 	MaxPerHost int    `json:"max_per_host,omitempty"` // the limit of VMs per host; 0 means no limit
 	Hosts      string `json:"hosts,omitempty"`        // a hostlist of the allowed hosts; empty allows all
 
-	// Wait is the number of seconds for which a VM waits for the failed host that has its disk, before another host
-	// starts it from its image. The value -1 makes it wait until an operator intervenes.
+	// Wait is the number of seconds for which a VM waits for its failed host, before another host starts it. A positive
+	// value marks VMs with local disks as disposable, because they then restart from their image. With 0, such VMs wait
+	// until an operator intervenes, and others wait for the grace period. With -1, all VMs wait for an operator.
 	Wait int `json:"wait_for_host,omitempty"`
 
 	// SSHKeys holds lines of an authorized_keys file. cloud-init gives them to the default user of each new disk.
@@ -63,15 +64,17 @@ func ImagePath(images, path string) string {
 
 // VirtualOrder is an operator command for virtual clusters.
 type VirtualOrder struct {
-	// Kind is create, apply, scale, start, stop, delete, move, cancel, drain, undrain, dismiss or recover. cancel ends
-	// live migrations, dismiss clears VirtualMachine.LostData, and recover gets forgotten VMs back from their hosts.
+	// Kind is create, apply, scale, start, stop, delete, move, cancel, drain, undrain, abandon, accept, dismiss or recover.
+	// cancel ends live migrations. abandon starts waiting VMs without their data, and accept starts them with an older
+	// disk. dismiss clears VirtualMachine.LostData, and recover gets forgotten VMs back from their hosts.
 	Kind string `json:"kind"`
 	// Spec is the definition for create and apply.
 	Spec *VirtualSpec `json:"spec,omitempty"`
 	// Names is the target of all other kinds. It is a hostlist of virtual clusters and VMs, or of hosts for drain and
 	// undrain. For recover, an empty list means all forgotten VMs.
 	Names string `json:"names,omitempty"`
-	// To is the host to which move live-migrates the VMs. For recover, it is the host that wins among equal claims.
+	// To is the host to which move live-migrates the VMs. If it is empty, the daemon chooses the hosts. For recover, it is
+	// the host that wins among equal claims.
 	To string `json:"to,omitempty"`
 	// Count is the new number of VMs for scale. For stop, it is the number of seconds that the guests get to shut down.
 	// For apply, a Count other than 0 makes the command fail unless the cluster has that many VMs beforehand.
@@ -92,7 +95,7 @@ type VirtualDocument struct {
 
 	Images      string `json:"images,omitempty"`       // the directory to which the relative paths of a VirtualSpec refer
 	SharedDisks bool   `json:"shared_disks,omitempty"` // true if new disks are on shared storage
-	// GracePeriod is the number of seconds for which any VM with a local disk waits for its failed host.
+	// GracePeriod is the number of seconds for which every VM waits for its failed host.
 	GracePeriod float64 `json:"grace_period,omitempty"`
 }
 
@@ -159,22 +162,27 @@ type VirtualMachine struct {
 	// LostData is true if the VM has started from its image although it had a disk, until an operator has restored,
 	// deleted or dismissed that disk.
 	LostData bool `json:"lost_data,omitempty"`
-	// ReplaceDisk is true if an operator has allowed Host to replace a disk that is missing or whose image has changed.
+	// ReplaceDisk is true if an operator has allowed Host to replace an unusable disk with a new one.
 	ReplaceDisk bool `json:"replace_disk,omitempty"`
+	// AcceptDisk is true if an operator has allowed Host to start the VM with a disk that may be outdated.
+	AcceptDisk bool `json:"accept_disk,omitempty"`
+	// Tied is true if the VM starts on another host only at an operator's request. Its traffic then passes even while its
+	// host has no lease.
+	Tied bool `json:"tied,omitempty"`
 	// Offline explains why the running VM is not connected to its host's bridge.
 	Offline string `json:"offline,omitempty"`
 }
 
-// WaitReason says why a VM without a host does not start from its image on another host.
+// WaitReason says why a VM without a host does not start on another host.
 type WaitReason string
 
 // The reasons.
 const (
-	WaitGracePeriod WaitReason = "grace_period" // the grace period runs, or it is over and no other host has capacity
+	WaitGracePeriod WaitReason = "grace_period" // the time to wait runs, or it is over and no other host has capacity
 	WaitMaintenance WaitReason = "maintenance"  // the host is under announced network maintenance
-	WaitHost        WaitReason = "host"         // the virtual cluster has wait_for_host
-	WaitBoot        WaitReason = "boot"         // the host was lost with other hosts, or while the cluster was away
-	WaitStopped     WaitReason = "stopped"      // the host is out of the view, and was not running the VM
+	WaitHost        WaitReason = "host"         // the VM waits without a limit for a host that is out of the view
+	WaitBoot        WaitReason = "boot"         // the host has time to return after the cluster was away
+	WaitStopped     WaitReason = "stopped"      // only release 0.8 reports this, for some of the cases of WaitHost
 	WaitUnavailable WaitReason = "unavailable"  // the host is in the view, but cannot run the VM
 )
 

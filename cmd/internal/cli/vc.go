@@ -32,7 +32,7 @@ named mpi are called mpi1, mpi2 and so on.`,
 		a.vcNamesCommand("start", "Start VMs that are stopped or have failed", "'mpi[3-5]'"),
 		a.vcStopCommand(),
 		a.vcMoveCommand(), a.vcDrainCommand(), a.vcUndrainCommand(), a.vcDisksCommand(), a.vcRecoverCommand(),
-		a.vcNamesCommand("delete", "Delete virtual clusters or individual VMs, with their disks", "mpi"))
+		a.vcNamesCommand("delete", "Delete virtual clusters or individual VMs, and retain their disks", "mpi"))
 	return c
 }
 
@@ -406,7 +406,7 @@ func (a *app) vcRoom(ctx context.Context) error {
 func withoutStandby(d *publish.VirtualDocument) (names []string) {
 	for i := range d.Clusters {
 		for _, m := range d.Clusters[i].Machines {
-			if !m.Stopped && m.Next == "" && d.Clusters[i].Wait == 0 {
+			if !m.Stopped && m.Next == "" && !m.Tied && d.Clusters[i].Wait == 0 {
 				names = append(names, m.Name)
 			}
 		}

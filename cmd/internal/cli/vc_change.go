@@ -69,7 +69,7 @@ Only --ssh-key names a file on this node. It may be a .pub or an authorized_keys
 	f.IntVar(&spec.MaxPerHost, "max-per-host", 0, "maximum `NUMBER` of this cluster's VMs on one host; 0 means no limit")
 	f.StringVar(&spec.Hosts, "hosts", "", "`NODESET` of the hosts that may run the VMs (default: all)")
 	f.StringVar(&wait, "wait-for-host", "0s",
-		"`DURATION` (or forever) for which a VM with a local disk waits for its lost host\nbefore it restarts elsewhere from its image; the grace period always applies")
+		"`DURATION` after which a VM leaves its lost host, even if it loses its local disk;\nwith 0s, a local disk is never left, and with forever, no VM leaves by itself")
 	for _, file := range []string{"image", "ssh-key", "user-data", "kernel", "initrd"} {
 		completeFlag(c, file, files)
 	}
@@ -96,18 +96,15 @@ const siteQueryTimeout = time.Second
 
 // noteDataPolicy says what happens to the data of a new cluster's VMs if their host fails. site may be nil.
 func (a *app) noteDataPolicy(site *publish.VirtualDocument, spec *publish.VirtualSpec) {
-	const remedy = "; --wait-for-host forever prevents that"
 	switch {
 	case spec.Image == "":
 	case site != nil && site.SharedDisks:
 		a.note("the disks are on shared storage, so a VM keeps its data if its host fails")
-	case spec.Wait < 0:
-		a.note("if a host fails, its VMs keep their data and stay down until it returns, or until you run rollcall vc move")
-	case site == nil || site.Images == "":
-		a.note("if a host stays away, its VMs with local disks restart elsewhere without their data" + remedy)
+	case spec.Wait <= 0:
+		a.note("if a host fails, its VMs with local disks keep their data and stay down until it returns")
 	default:
-		wait := time.Duration(max(site.GracePeriod, float64(spec.Wait)) * float64(time.Second))
-		a.note("if a host is away for %v, its VMs restart elsewhere without their data"+remedy, wait)
+		wait := time.Duration(max(cmp.Or(site, &publish.VirtualDocument{}).GracePeriod, float64(spec.Wait)) * float64(time.Second))
+		a.note("if a host is away for %v, its VMs with local disks restart elsewhere without their data", wait)
 	}
 }
 
@@ -128,7 +125,7 @@ func (a *app) vcScaleCommand() *cobra.Command {
 		Use:   "scale NAME COUNT",
 		Short: "Change the number of VMs in a virtual cluster",
 		Long: `Change the number of VMs in a virtual cluster. New VMs get the lowest free numbers. Scaling down
-deletes the VMs with the highest numbers, and their disks.`,
+deletes the VMs with the highest numbers, and retains their disks (see rollcall vc disks).`,
 		Example:           "  rollcall vc scale mpi 16",
 		Args:              exactly(2),
 		ValidArgsFunction: positional(a.completeVirtualCluster),
@@ -161,6 +158,7 @@ func (a *app) vcNamesCommand(kind, short, example string) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			done := "rollcall vc list shows what is running"
 			if kind == "delete" {
+				done = "rollcall vc disks lists any retained disks"
 				if unknown := a.unknownVMs(c.Context(), args[0]); len(unknown) > 0 {
 					done = "not found: " + hostlist.Fold(unknown)
 				}
@@ -187,7 +185,7 @@ func (a *app) noteWaits(ctx context.Context, list string) {
 	for _, c := range d.Clusters {
 		for _, m := range c.Machines {
 			isNamed := slices.Contains(names, c.Name) || slices.Contains(names, m.Name)
-			if m.WaitsFor != "" && isNamed {
+			if m.WaitsFor != "" && m.WaitsFor != publish.WaitGracePeriod && isNamed {
 				vms, hosts = append(vms, m.Name), append(hosts, m.Disk)
 			}
 		}

@@ -26,11 +26,12 @@ func (a *app) vcDisksCommand() *cobra.Command {
 
   replaced  The VM has since run with a newer disk.
   removed   The VM was removed.
+  lost      The VM has run without this data, and the loss is not dismissed.
   unused    The VM exists, and is not known to have a newer disk.
   unknown   The cluster has no record of the VM.
 
-Only replaced and removed disks expire, after retain_disks in [virtual]. -o wide adds the path of
-each disk on its host, and -o nodeset lists the hosts.`,
+A disk stays until you delete it. If retain_disks is set in [virtual], replaced and removed disks
+expire after that time. -o wide adds the path of each disk on its host, and -o nodeset lists the hosts.`,
 		Example: "  rollcall vc disks\n  rollcall vc disks restore db1.3f9a1c2e",
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return a.vcDisks(c.Context()) },
@@ -51,11 +52,11 @@ has the disk. The disk that it used until now is retained, so you can go back to
 	}
 	restore.Flags().StringVar(&to, "to", "", "`NAME` of the VM that gets the disk (default: the disk's own VM)")
 	completeFlag(restore, "to", a.completeVMs)
-	c.AddCommand(restore, &cobra.Command{
+	c.AddCommand(restore, a.vcAbandonCommand(), a.vcAcceptCommand(), &cobra.Command{
 		Use:   "dismiss NODESET",
 		Short: "Accept that VMs have started without their data",
-		Long: `Accept that VMs have started without their data, which ends the warnings about them. Their retained
-disks stay until they expire. NODESET names VMs or whole virtual clusters.`,
+		Long: `Accept that VMs have started without their data, which ends the warnings about them. Their old disks
+stay retained, but may expire if retain_disks is set. NODESET names VMs or whole virtual clusters.`,
 		Example:           "  rollcall vc disks dismiss 'mpi[3-5]'",
 		Args:              exactly(1),
 		ValidArgsFunction: positional(a.completeVMs),
@@ -65,7 +66,7 @@ disks stay until they expire. NODESET names VMs or whole virtual clusters.`,
 	}, &cobra.Command{
 		Use:               "delete DISK...",
 		Short:             "Delete retained disks",
-		Long:              "Delete retained disks before they expire. This cannot be undone.",
+		Long:              "Delete retained disks. No other command destroys a VM's data. This cannot be undone.",
 		Example:           "  rollcall vc disks delete db1.3f9a1c2e",
 		Args:              arguments(1, disksPerCommandMax),
 		ValidArgsFunction: a.completeDisks,
@@ -73,6 +74,25 @@ disks stay until they expire. NODESET names VMs or whole virtual clusters.`,
 			return a.changeDisks(c.Context(), publish.DiskRequest{Kind: publish.DiskDelete}, args)
 		},
 	})
+	return c
+}
+
+func (a *app) vcAbandonCommand() *cobra.Command {
+	c := a.vcNamesCommand("abandon", "Start waiting VMs without their data", "")
+	c.Long = `Start VMs from their image, without their data, if they wait for a disk or for its host. The command
+leaves other VMs alone. It deletes no disk: an old disk that turns up is retained, and can be restored.
+
+If the host is out of the view, you assert that it is off or cut off from the VMs' network. Otherwise
+two copies of a VM use one address, until that host rejoins and stops its copy.`
+	c.Example = "  rollcall vc disks abandon db1"
+	return c
+}
+
+func (a *app) vcAcceptCommand() *cobra.Command {
+	c := a.vcNamesCommand("accept", "Start waiting VMs with an older disk, such as a backup", "")
+	c.Long = `Start VMs that wait because the disks in their places are older than their last ones, or have no
+label. The command never gives a VM an empty disk. The VMs show a loss until you dismiss it.`
+	c.Example = "  rollcall vc disks accept db1"
 	return c
 }
 

@@ -28,12 +28,11 @@ disks or no disks. HOST must have the same CPU model, and all CPU features that 
 Ctrl-C and --timeout cancel the migrations that are not complete, and those guests keep running on
 their old hosts. --cancel does the same for migrations that this command did not start.
 
-Without HOST, end the wait of VMs that cannot get at their disk, and restart them from their image,
-without their data. A VM that waits because its disk is an older copy starts with that copy.
-With HOST, the command refuses VMs that have no host, and changes nothing.
+Without HOST, the cluster chooses the hosts. VMs that wait for a lost host then restart elsewhere
+immediately, provided that they have shared disks or none. The command never costs a VM its disk.
 
 ` + migrationExitCodes,
-		Example:           "  rollcall vc move mpi3 cn007\n  rollcall vc move --cancel mpi3\n  rollcall vc move db1",
+		Example:           "  rollcall vc move mpi3 cn007\n  rollcall vc move mpi3\n  rollcall vc move --cancel mpi3",
 		Args:              arguments(1, 2),
 		ValidArgsFunction: positional(a.completeVMs, a.completeNodes()),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -43,7 +42,7 @@ With HOST, the command refuses VMs that have no host, and changes nothing.
 			case cancel:
 				return a.cancelMove(c.Context(), args[0])
 			case len(args) == 1:
-				return a.sendVMRequest(c.Context(), publish.VirtualOrder{Kind: "move", Names: args[0]}, "rollcall vc list shows what is running")
+				return a.move(c.Context(), args[0], "")
 			}
 			return a.move(c.Context(), args[0], args[1])
 		},
@@ -52,15 +51,24 @@ With HOST, the command refuses VMs that have no host, and changes nothing.
 	return c
 }
 
-// move live-migrates the VMs in a hostlist to a host. It cancels the migrations if it is interrupted or times out.
+// move live-migrates the VMs in a hostlist to a host, or to any hosts if to is empty. It cancels the migrations if it is
+// interrupted or times out.
 func (a *app) move(ctx context.Context, list, to string) error {
 	names, err := hostlist.Expand(list)
 	if err != nil {
 		return err
 	}
 	w := &migrationWatch{app: a, selects: namedIn(names), isGoal: func(_, host string) bool { return host == to }, destination: to}
+	if to == "" { // A VM without a host only stops waiting, so it has no migration to watch.
+		isNamed := w.selects
+		w.selects = func(c *publish.VirtualCluster, m *publish.VirtualMachine) bool { return m.Host != "" && isNamed(c, m) }
+		w.isGoal = func(origin, host string) bool { return host != origin }
+	}
 	if _, err := w.begin(ctx); err != nil {
 		return err
+	}
+	if to == "" && len(w.vms) == 0 {
+		return a.sendVMRequest(ctx, publish.VirtualOrder{Kind: "move", Names: list}, "rollcall vc list shows what is running")
 	}
 	if err := a.sendVMRequest(ctx, publish.VirtualOrder{Kind: "move", Names: list, To: to}, "waiting for the migration to finish"); err != nil {
 		return err

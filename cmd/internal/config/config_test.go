@@ -531,7 +531,7 @@ balance   = "10m"
 		Nameservers: []netip.Addr{netip.MustParseAddr("10.1.1.1"), netip.MustParseAddr("10.1.1.2")}, CPUs: 14, Memory: 48 << 30,
 		Images: "/var/lib/rollcall-images", Dir: "/var/lib/rollcall-vmd",
 		Disks: "/srv/machines", Driver: DriverQEMU, Consoles: "vmadmins", Port: 7748,
-		Balance: 10 * time.Minute, ShutdownTimeout: time.Minute, RetainDisks: DefaultRetainDisks,
+		Balance: 10 * time.Minute, ShutdownTimeout: time.Minute,
 	}
 	if diff := cmp.Diff(want, c.Virtual, cmpopts.IgnoreUnexported(Virtual{}), cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{})); diff != "" {
 		t.Error(diff)

@@ -471,7 +471,7 @@ var virtualKeys = []key[Virtual]{{
 	field: stringField(func(v *Virtual) *string { return &v.hosts }),
 	doc: KeyDoc{Type: "hostlist", Default: Required, Text: `The nodes that run VMs. Each needs QEMU, the bridge and a running
 		rollcall-vmd. If you remove a host, keep its rollcall-vmd running until it reports that no VM is left. VMs with a
-		local disk there wait until you run rollcall vc move.`},
+		local disk there wait until you run rollcall vc disks abandon.`},
 }, {
 	Name:  "bridge",
 	field: stringField(func(v *Virtual) *string { return &v.Bridge }),
@@ -557,15 +557,15 @@ var virtualKeys = []key[Virtual]{{
 	Name:  "grace_period",
 	field: field[Virtual]{set: setGrace, show: showGrace},
 	doc: KeyDoc{Type: "duration", Default: "the top-level `grace_period`", Limits: "0s to 1h", Text: `How long a host must
-		be out of the view before its VMs with local disks restart elsewhere from their images. A longer period keeps more
-		VMs with their disks through an outage, but they stay down longer after a real crash.`},
+		be out of the view before its VMs restart elsewhere. A longer period lets guests outlast longer outages of their host's
+		links, but they stay down longer after a real crash. With 0s, a standby host takes over in the view that removes the host.
+		VMs with local disks wait without a limit, unless they have wait_for_host.`},
 }, {
-	Name:    "retain_disks",
-	field:   field[Virtual]{set: setRetainDisks, show: showRetainDisks},
-	initial: DefaultRetainDisks,
-	doc: KeyDoc{Type: "duration", Limits: "1s to 8760h, or `forever`", Text: `How long a host keeps a disk once its
-		VM has run with a newer one or was removed. A longer time gives you longer to run rollcall vc disks restore, and uses more disk
-		space. A change also applies to disks that are already retained.`},
+	Name:  "retain_disks",
+	field: field[Virtual]{set: setRetainDisks, show: showRetainDisks},
+	doc: KeyDoc{Type: "duration", Default: "`forever`", Limits: "1s to 8760h, or `forever`", Text: `If you set a duration, a host
+		deletes a retained disk that long after its VM has run with a newer one or was removed, unless the disk holds data whose loss
+		has not been dismissed. A change also applies to disks that are already retained.`},
 }, {
 	Name:    "shutdown_timeout",
 	field:   durationField(func(v *Virtual) *time.Duration { return &v.ShutdownTimeout }, 0, MaxShutdownTimeout),

@@ -50,11 +50,8 @@ type Virtual struct {
 	grace *time.Duration // grace overrides Config.GracePeriod. It is nil if the key is not set.
 }
 
-// The default and the maximum of retain_disks.
-const (
-	DefaultRetainDisks = 7 * 24 * time.Hour
-	maxRetainDisks     = 365 * 24 * time.Hour
-)
+// maxRetainDisks limits retain_disks, unless that is forever.
+const maxRetainDisks = 365 * 24 * time.Hour
 
 // The default and the maximum of the time that guests get to shut down.
 const (
@@ -62,7 +59,7 @@ const (
 	MaxShutdownTimeout     = virtual.ShutdownMax * time.Second
 )
 
-// VirtualGracePeriod returns how long a host must be out of the view before its VMs start without their disks.
+// VirtualGracePeriod returns how long a host must be out of the view before its VMs start on other hosts.
 func (c *Config) VirtualGracePeriod() time.Duration {
 	if c.Virtual.grace != nil {
 		return *c.Virtual.grace

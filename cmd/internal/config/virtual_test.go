@@ -16,9 +16,9 @@ func TestVirtualGracePeriodAndRetention(t *testing.T) {
 		top, section  string
 		grace, retain time.Duration
 	}{
-		{"", "", 10 * time.Second, 7 * 24 * time.Hour},
+		{"", "", 10 * time.Second, 0},
 		{`grace_period = "30s"`, `retain_disks = "48h"`, 30 * time.Second, 48 * time.Hour},
-		{`grace_period = "30s"`, `grace_period = "0s"`, 0, DefaultRetainDisks},
+		{`grace_period = "30s"`, `grace_period = "0s"`, 0, 0},
 		{`grace_period = "0s"`, "grace_period = \"5m\"\nretain_disks = \"forever\"", 5 * time.Minute, 0},
 	} {
 		c, err := parse(test.top, test.section)

@@ -80,8 +80,8 @@ func (s *Settings) WantedFounders() uint64 {
 	return protocol.HashNames(record.Quorums{s.Founders}.Names())
 }
 
-// ProtectsDisks reports whether a grace period or network maintenance applies to the local disks on a host.
-func (s *Settings) ProtectsDisks(host string) bool {
+// DelaysFailover reports whether a grace period or network maintenance applies to the VMs of a host.
+func (s *Settings) DelaysFailover(host string) bool {
 	return s.VirtualGrace > 0 || s.Announced.Maintenance[host]
 }
 

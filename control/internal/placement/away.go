@@ -1,29 +1,34 @@
 package placement
 
 import (
-	"slices"
-
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/protocol"
 	"rollcall/control/rules"
 	"rollcall/control/virtual"
+	"rollcall/view"
 )
 
 // This file applies the rule for a cluster that was away (see protocol.ReturnTime) to VMs. The root's first table marks
-// each VM that depends on a host with virtual.MarkBooting. A marked VM resumes as soon as its own host is back, and
+// each VM whose host is missing with virtual.MarkBooting. A marked VM resumes as soon as its own host is back, and
 // starts on no other host until that host has had time to return. The marks are in the table, so a new root keeps them.
+//
+// A root that is a quorum by itself keeps its lease when its own link fails. The cluster therefore also counts as away
+// while the root is isolated, which means that its view has no other node, or no host that could run a VM.
 
-// withHostsAwaited returns t with those marks if the cluster was away after the agreed table was drawn up. If the table
-// has no room for the exact marks, more VMs wait than need to.
-func (l *Scheduler) withHostsAwaited(n *member.State, t *virtual.Table) *virtual.Table {
+// noteAway notes whether the root is isolated in a view with the given groups. It reports whether that is the case, or
+// whether the cluster was away after the agreed table was drawn up.
+func (l *Scheduler) noteAway(n *member.State, t *virtual.Table, groups []*view.Group) bool {
+	v, nodes := &l.State, 0
+	for _, g := range groups {
+		nodes += len(g.Members)
+	}
+	wasIsolated := v.isolated
+	v.isolated = nodes <= 1 || len(HostsIn(groups, n.Cfg.VirtualHosts, t)) == 0
+	if v.isolated || wasIsolated {
+		v.isolatedUntil = n.Now
+	}
 	agreed, _ := n.VMTable(l.proposer.Roster())
-	if agreed == nil || t.Records == nil || !l.wasAwaySince(n, agreed) {
-		return t
-	}
-	if exact := t.WithHostsAwaited(agreed); l.whyTooLarge(n, exact) == "" {
-		return exact
-	}
-	return t.WithAllBooting()
+	return v.isolated || (agreed != nil && l.wasAwaySince(n, agreed))
 }
 
 // wasAwaySince reports whether the cluster was away after t was drawn up.
@@ -31,16 +36,25 @@ func (l *Scheduler) wasAwaySince(n *member.State, t *virtual.Table) bool {
 	return t.Instance != n.Reg.Instance || rules.Ballot(t.Ballot).Generation() != l.proposer.Ballot().Generation()
 }
 
-// returnEnd returns when the hosts' time to return ends. That time begins again with each root's election.
-func (l *Scheduler) returnEnd(n *member.State) rules.Time {
-	return l.proposer.ElectedAt().Add(protocol.ReturnTime(n.Cfg.FoundWait))
+// withWaitsMarked is virtual.Table.WithWaitsMarked within the size limit of a table. If the exact marks do not fit, more
+// VMs wait than need to, until a later placement.
+func (l *Scheduler) withWaitsMarked(n *member.State, t, now *virtual.Table, away bool, isPresent func(host string) bool) *virtual.Table {
+	if exact := t.WithWaitsMarked(now, away, isPresent); exact == t || l.whyTooLarge(n, exact) == "" {
+		return exact
+	}
+	return t.WithAllBooting()
 }
 
-// awaitHosts reports whether one of the given hosts is missing and still has time to return. If so, it schedules a new
-// placement for the end of that time.
-func (l *Scheduler) awaitHosts(n *member.State, hosts []string, isPresent func(host string) bool) bool {
-	isMissing := func(host string) bool { return !isPresent(host) }
-	l.State.awaitsHosts = n.Now.Before(l.awaitEnd(n)) && slices.ContainsFunc(hosts, isMissing)
+// returnEnd returns when the hosts' time to return ends. That time begins again with each root's election, and at the
+// end of the root's isolation.
+func (l *Scheduler) returnEnd(n *member.State) rules.Time {
+	return max(l.proposer.ElectedAt(), l.State.isolatedUntil).Add(protocol.ReturnTime(n.Cfg.FoundWait))
+}
+
+// awaitHosts reports whether hosts are missing and still have time to return. If so, it schedules a new placement for
+// the end of that time.
+func (l *Scheduler) awaitHosts(n *member.State, areMissing bool) bool {
+	l.State.awaitsHosts = areMissing && n.Now.Before(l.returnEnd(n))
 	l.trackReturn(n)
 	return l.State.awaitsHosts
 }
@@ -50,15 +64,10 @@ func (l *Scheduler) trackReturn(n *member.State) {
 	if !l.State.awaitsHosts {
 		return
 	}
-	if end := l.awaitEnd(n); n.Now.Before(end) {
+	if end := l.returnEnd(n); n.Now.Before(end) {
 		n.WakeAt(end)
 		return
 	}
 	l.State.awaitsHosts = false
 	l.State.placed = 0
-}
-
-// awaitEnd is like returnEnd, but the time also begins again when the first host returns after the loss of all hosts.
-func (l *Scheduler) awaitEnd(n *member.State) rules.Time {
-	return max(l.returnEnd(n), l.State.lost.returnEnd)
 }

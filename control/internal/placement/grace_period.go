@@ -11,51 +11,57 @@ import (
 	"rollcall/view"
 )
 
-// A VM with a local disk loses its data if another host starts it (V6). The root therefore gives such a VM no standby
-// host, and places it elsewhere only after its host has been out of the view for the grace period.
+// A host's silence does not prove that its VMs have ended (V6). A tied VM therefore never leaves its host by itself (see
+// virtual.Record.IsTied). Any other VM starts elsewhere once its host has been out of the view for the grace period, or
+// for virtual.Spec.Wait if that is longer.
 //
-// The root measures that time on its own clock, and only while the host could have rejoined. The grace period starts
-// again if another node becomes the root, if the root loses its lease or stalls, and when network maintenance ends.
-//
-// Once a VM's record shows that it has a local disk, the grace period applies only if the VM was running and its host
-// was lost alone. In every other case the VM waits without a limit (see holds and losses.go).
+// The root measures that time on its own clock, and only while the host could have rejoined. The time starts again if
+// another node becomes the root, if the root loses its lease, stalls or is isolated, and when network maintenance ends.
+// The table never records that a wait has ended, because the host may return, or the setting may change, before another
+// host has capacity.
 
-// While a grace period runs, the root checks its lease every absenceCheckEvery. If more than absenceCheckGap passes
-// between two checks, the root has stalled or has lost its quorum.
+// While a wait runs, the root checks its lease every absenceCheckEvery. If more than absenceCheckGap passes between two
+// checks, the root has stalled or has lost its quorum.
 const (
 	absenceCheckEvery = 250 * time.Millisecond
 	absenceCheckGap   = time.Second
 )
 
-// absences tracks the hosts that have the disk of a VM and are out of the view.
+// absences tracks the hosts that ran a VM last and are out of the view.
 type absences struct {
-	hosts       []absence  // sorted by name
-	seq         uint64     // the decided view that hosts was computed from
-	checked     rules.Time // the time of the last check
-	maintenance uint64     // the version of the maintenance list at the last check
+	hosts       []absence       // hosts is sorted by name.
+	limits      []time.Duration // limits holds the result of waitOf for each virtual cluster, in ascending order.
+	seq         uint64          // seq is the decided view from which hosts and limits were computed.
+	checked     rules.Time      // checked is the time of the last check.
+	maintenance uint64          // maintenance is the version of the maintenance list at the last check.
 }
 
-// absence is the state of one host's grace period.
+// absence is the time for which one host has been out of the view.
 type absence struct {
 	name  string
-	since rules.Time // when the period started; 0 if it has not
-	over  bool
+	since rules.Time // since is when that time began to count, or 0 if it does not count.
+	// lasted is the time that had counted at the last check. It stops growing when it has reached all limits.
+	lasted time.Duration
 }
 
-// of returns the absence of a host, and false if the host is not absent.
-func (a *absences) of(host string) (absence, bool) {
+// of returns the absence of a host. It has not begun if the host was in the last decided view.
+func (a *absences) of(host string) absence {
 	if i, found := slices.BinarySearchFunc(a.hosts, host, func(h absence, name string) int { return cmp.Compare(h.name, name) }); found {
-		return a.hosts[i], true
+		return a.hosts[i]
 	}
-	return absence{name: host}, false
+	return absence{name: host}
 }
 
-// TrackAbsences advances the grace periods, and schedules a new placement when one of them ends.
+// waitOf returns how long the VMs of c wait for a host that is out of the view, unless they are tied.
+func waitOf(n *member.State, c *virtual.Cluster) time.Duration {
+	return max(n.Cfg.VirtualGrace, time.Duration(c.Wait)*time.Second)
+}
+
+// TrackAbsences advances the waits for absent hosts, and schedules a new placement when one of them ends.
 func (l *Scheduler) TrackAbsences(n *member.State) {
-	if t, _ := n.VMTable(l.proposer.Roster()); t == nil || !mayHaveLocalDisks(n, t) {
+	if len(l.proposer.Roster().Virtual) == 0 {
 		return
 	}
-	l.State.lost.watchGroups(n)
 	a := &l.State.absent
 	if version := n.Cfg.Announced.MaintenanceVersion; a.maintenance != version {
 		a.maintenance, l.State.placed = version, 0
@@ -67,73 +73,60 @@ func (l *Scheduler) TrackAbsences(n *member.State) {
 	a.checked = n.Now
 	for i := range a.hosts {
 		host := &a.hosts[i]
+		next, _ := slices.BinarySearch(a.limits, host.lasted+1)
 		switch {
-		case n.Cfg.Announced.Maintenance[host.name]:
-			host.since, host.over = 0, false
+		case n.Cfg.Announced.Maintenance[host.name], l.State.isolated:
+			*host = absence{name: host.name}
 			continue
-		case host.over:
+		case next == len(a.limits):
 			continue
 		case host.since == 0 || interrupted:
 			host.since = n.Now
 		}
-		if end := host.since.Add(n.Cfg.VirtualGrace); n.Now.Before(end) {
-			n.WakeAt(min(end, n.Now.Add(absenceCheckEvery)))
-		} else {
-			host.over, l.State.placed = true, 0
+		host.lasted = n.Now.Since(host.since)
+		if host.lasted >= a.limits[next] {
+			l.State.placed = 0
 		}
+		n.WakeAt(n.Now.Add(min(max(0, a.limits[next]-host.lasted), absenceCheckEvery)))
 	}
-}
-
-// mayHaveLocalDisks reports whether VMs get local disks, or still have some from before the storage was shared.
-func mayHaveLocalDisks(n *member.State, t *virtual.Table) bool {
-	return n.Cfg.VirtualLocalDisks || t.HasLocalDisks()
 }
 
 // findAbsentHosts updates the set of absent hosts from the newly decided view.
 func (l *Scheduler) findAbsentHosts(n *member.State) {
 	a := &l.State.absent
 	before := *a
-	a.hosts = nil
+	a.hosts, a.limits = nil, nil
 	groups, known := l.groupsNow(n)
 	if !known {
 		return
 	}
 	a.seq = l.proposer.Proposal().Seq
 	t := l.tableNow(n)
+	for i := range t.Clusters {
+		a.limits = append(a.limits, waitOf(n, &t.Clusters[i]))
+	}
+	slices.Sort(a.limits)
 	wanted := t.DiskHosts()
 	present := homesOf(wanted, groups, t)
 	for _, name := range wanted {
 		if _, in := present[name]; !in {
-			host, _ := before.of(name)
-			a.hosts = append(a.hosts, host)
+			a.hosts = append(a.hosts, before.of(name))
 		}
 	}
 }
 
-// homesOf looks the named hosts up in the groups of a view. If a name is in two groups because the node has moved,
-// the entry that the table knows is returned.
-func homesOf(hosts []string, groups []*view.Group, t *virtual.Table) map[string]virtual.Home {
-	homes, names := map[string]virtual.Home{}, member.NameSet(hosts)
-	for _, g := range groups {
-		for i := 0; i < len(g.Members) && len(names) > 0; i++ {
-			m := &g.Members[i]
-			if !names[m.Name] {
-				continue
-			}
-			home, known := virtual.Home{Name: m.Name, Incarnation: m.Incarnation, Generation: g.Generation}, t.Home(m.Name)
-			if _, twice := homes[m.Name]; !twice || known != nil && *known == home {
-				homes[m.Name] = home
-			}
-		}
+// awaits implements virtual.Grace.Awaits. isPresent is set if the VM's last host is in the view.
+func (l *Scheduler) awaits(n *member.State, c *virtual.Cluster, m *virtual.Machine, r *virtual.Record, isPresent bool) bool {
+	isLocal := r.MayHaveLocalDisk(c, n.Cfg.VirtualLocalDisks)
+	switch {
+	case isPresent: // The host has released the VM. If the VM had a disk there, the host would have reported it.
+		return isLocal && (r.Disk.IsLocal() || r.PredatesRecords())
+	case isLocal && c.Wait == 0: // The host may not have had time to report the disk.
+		return true
+	case isLocal && !n.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New):
+		return true // A power failure would erase the record of the disk's loss.
 	}
-	return homes
-}
-
-// holds reports whether a VM whose record shows a local disk must wait for the disk's host, whatever the grace period.
-// Without a majority of the founders, a power failure would erase the record of the disk's loss.
-func (l *Scheduler) holds(n *member.State, present bool, loss virtual.Loss, r *virtual.Record) bool {
-	isUnlimited := loss.Several || r.Marks.Has(virtual.MarkBooting|virtual.MarkQueued|virtual.MarkUnusable)
-	return present || isUnlimited || !n.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New)
+	return n.Cfg.Announced.Maintenance[m.Disk] || l.State.absent.of(m.Disk).lasted < waitOf(n, c)
 }
 
 // place assigns hosts to the VMs of t for a view with the given groups.
@@ -148,50 +141,33 @@ func (l *Scheduler) place(n *member.State, t *virtual.Table, groups []*view.Grou
 	return l.placeWithGrace(n, freed, groups)
 }
 
-// placeWithGrace returns the VMs of a host that has returned to that host, and leaves the VMs of a host that is within
-// its grace period unassigned.
+// placeWithGrace returns the VMs of a host that has returned to that host, and leaves the VMs that must wait unassigned.
 func (l *Scheduler) placeWithGrace(n *member.State, t *virtual.Table, groups []*view.Group) *virtual.Table {
-	cfg := &n.Cfg
-	// A table for daemons below VersionDisks cannot record which host has the disk of an unassigned VM.
-	if l.describeOutdated(n, rules.VersionDisks) != "" {
-		return t.PlaceWithGrace(HostsIn(groups, cfg.VirtualHosts, t), virtual.Grace{Overdue: l.overdueAt(n.Now)})
-	}
-	next := t.At(Presence(groups, t))
-	booting := next.BootingHosts()
-	present := homesOf(append(next.DiskHosts(), booting...), groups, t)
+	cfg, in := &n.Cfg, Presence(groups, t)
+	now := t.At(in)
+	present := homesOf(now.DiskHosts(), groups, t)
 	isPresent := func(host string) bool { _, in := present[host]; return in }
-	loss := l.trackLosses(n, t, groups)
+	if marked := l.withWaitsMarked(n, t, now, l.noteAway(n, t, groups), isPresent); marked != t {
+		t, now = marked, marked.At(in)
+	}
 	grace := virtual.Grace{
-		SharedStorage:  !cfg.VirtualLocalDisks,
-		Overdue:        l.overdueAt(n.Now),
-		HostsMayReturn: l.awaitHosts(n, booting, isPresent),
-		Protects:       cfg.ProtectsDisks,
-		Holds:          func(host string, r *virtual.Record) bool { return l.holds(n, isPresent(host), loss, r) },
-		Awaits: func(host string) bool {
-			a, _ := l.State.absent.of(host)
-			inGrace := cfg.VirtualGrace > 0 && !isPresent(host) && !a.over
-			return cfg.Announced.Maintenance[host] || inGrace
+		HostsMayReturn: l.awaitHosts(n, now.HasBootingHosts()),
+		Delays: func(c *virtual.Cluster, m *virtual.Machine, r *virtual.Record) bool {
+			return cfg.DelaysFailover(m.Host) || cfg.DelaysFailover(m.Disk) || r.MayHaveLocalDisk(c, n.Cfg.VirtualLocalDisks)
+		},
+		Awaits: func(c *virtual.Cluster, m *virtual.Machine, r *virtual.Record) bool {
+			return l.awaits(n, c, m, r, isPresent(m.Disk))
 		},
 	}
-	back, wasAwaited := map[string]virtual.Home{}, member.NameSet(booting)
+	back := map[string]virtual.Home{}
 	for _, h := range cfg.VirtualHosts {
-		if home, in := present[h.Name]; in && (cfg.ProtectsDisks(h.Name) || wasAwaited[h.Name]) {
-			back[h.Name] = home
+		if isPresent(h.Name) {
+			back[h.Name] = present[h.Name]
 		}
 	}
-	if agreed, _ := n.VMTable(l.proposer.Roster()); len(back) > 0 {
-		if reunited := next.ReuniteWithGrace(back, cmp.Or(agreed, new(virtual.Table)).Version, grace); reunited != next {
-			t = reunited
-		}
+	if reunited := now.Reunite(back); reunited != now {
+		t = reunited
 	}
-	return l.withWaitsMarked(n, t.PlaceWithGrace(HostsIn(groups, cfg.VirtualHosts, t), grace), loss, isPresent)
-}
-
-// withWaitsMarked brings the marks of the waits up to date. If the table has no room for the exact marks, more VMs wait
-// than need to, until a later placement.
-func (l *Scheduler) withWaitsMarked(n *member.State, t *virtual.Table, loss virtual.Loss, isPresent func(host string) bool) *virtual.Table {
-	if exact := t.WithWaitsAfter(loss, isPresent); exact == t || l.whyTooLarge(n, exact) == "" {
-		return exact
-	}
-	return t.WithAllBooting()
+	t = t.PlaceWithGrace(HostsIn(groups, cfg.VirtualHosts, t), grace)
+	return l.withWaitsMarked(n, t, t, false, isPresent)
 }

@@ -3,6 +3,7 @@ package placement
 import (
 	"slices"
 
+	"rollcall/control/internal/member"
 	"rollcall/control/virtual"
 	"rollcall/view"
 )
@@ -30,6 +31,25 @@ func Presence(groups []*view.Group, tables ...*virtual.Table) func(virtual.Home)
 		}
 	}
 	return func(h virtual.Home) bool { return in[h] }
+}
+
+// homesOf looks the named hosts up in the groups of a view. If a name is in two groups because the node has moved,
+// the entry that the table knows is returned.
+func homesOf(hosts []string, groups []*view.Group, t *virtual.Table) map[string]virtual.Home {
+	homes, names := map[string]virtual.Home{}, member.NameSet(hosts)
+	for _, g := range groups {
+		for i := 0; i < len(g.Members) && len(names) > 0; i++ {
+			m := &g.Members[i]
+			if !names[m.Name] {
+				continue
+			}
+			home, known := virtual.Home{Name: m.Name, Incarnation: m.Incarnation, Generation: g.Generation}, t.Home(m.Name)
+			if _, twice := homes[m.Name]; !twice || known != nil && *known == home {
+				homes[m.Name] = home
+			}
+		}
+	}
+	return homes
 }
 
 // HostsIn returns the members of the groups that can run VMs, with the capacity that offers lists for each. A host that

@@ -13,8 +13,9 @@ import (
 // roster with joining nodes: once enough daemons hold it, the root proposes a view under it, even if the members are
 // unchanged.
 //
-// A view that removes a host never waits for a new table, because the current table already names each VM's standby
-// host. The next table then assigns new standby hosts.
+// A view that removes a host never waits for a new table. The host's VMs then have no host until a later table ends
+// their wait (see grace_period.go). Without a grace period, the current table already names each VM's standby host, and
+// the next table assigns new ones.
 
 // Scheduler is the part of the root that applies requests about virtual clusters and assigns VMs to hosts.
 type Scheduler struct {
@@ -61,9 +62,10 @@ type schedulerState struct {
 	placed uint64
 	// awaitsHosts is set if the last placement kept VMs for hosts that still have time to return (see away.go).
 	awaitsHosts bool
-	waits       map[uint64]hostWait // waits holds, by ID, the VMs that wait for their hosts for a limited time.
-	absent      absences
-	lost        losses
+	// isolated is set if the root was isolated at the last placement, and isolatedUntil is when it last was.
+	isolated      bool
+	isolatedUntil rules.Time
+	absent        absences
 }
 
 // tableNow returns the placement in the newest view.
@@ -118,7 +120,6 @@ func (l *Scheduler) IsDue(n *member.State) bool {
 	if len(l.proposer.Roster().Virtual) == 0 && !l.hasUnappliedRequests(n) {
 		return false
 	}
-	l.trackWaits(n)
 	l.trackReturn(n)
 	if !l.hasUnappliedRequests(n) && l.State.placed == l.proposer.Proposal().Seq {
 		return false
@@ -145,14 +146,13 @@ func (l *Scheduler) buildTable(n *member.State, r *rules.Roster, members rules.B
 	if noVMs || !known || !l.mayPlace(n) {
 		return nil
 	}
-	l.trackWaits(n)
 	v.placed = l.proposer.Proposal().Seq
 	// Requests refer to the current placement. Without requests, keep the stored table, because Place also considers
 	// where the VMs ran before.
 	if unapplied {
 		last = l.tableNow(n)
 	}
-	t := l.withHostsAwaited(n, l.withRecords(n, last))
+	t := l.withRecords(n, last)
 	hasFounders := n.HasFounderMajority(l.proposer.Roster(), l.proposer.Proposal().New)
 	var applied, later []PendingRequest
 	var changed []string // the virtual clusters that this table changes

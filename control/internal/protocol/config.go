@@ -69,11 +69,9 @@ type Config struct {
 	VirtualHosts   []virtual.Host  // VirtualHosts lists the nodes that run VMs, with the capacity of each.
 	VirtualNetwork virtual.Network // VirtualNetwork is the network from which VMs get their addresses.
 
-	// VirtualLocalDisks is true if the hosts do not share the disks of their VMs. A VM with a disk then starts on
-	// another host only after its own host has been out of the view for VirtualGrace, and never during network
-	// maintenance.
-	VirtualLocalDisks bool
-	VirtualGrace      time.Duration
+	VirtualLocalDisks bool // VirtualLocalDisks is true if the hosts do not share the new disks of their VMs.
+	// VirtualGrace is how long a host must be out of the view before any of its VMs starts on another host.
+	VirtualGrace time.Duration
 }
 
 // HostConfig is the configuration of a Host.

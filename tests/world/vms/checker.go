@@ -9,7 +9,7 @@
 //   - V8: a guest on a healthy host outlasts an outage of the cluster. Only the simulator checks this, in guests.go.
 //
 // A modeled host runs exactly the VMs that its daemon last assigned to it, and stops all others instantly. Its register
-// (its acceptor state) fences the VMs, as the kernel does. Record, in record.go, checks the history of epochs. Checker,
+// (its acceptor state) fences the VMs that are not tied. Record, in record.go, checks the history of epochs. Checker,
 // in checker.go, drives the hosts of a simulation. User, in user.go, submits commands for the explorer.
 package vms
 
@@ -34,8 +34,15 @@ type Checker struct {
 	Refused string // Refused is the reason for the most recent order that failed.
 
 	LocalDisks bool // LocalDisks is set if the hosts share no disks. OrderAny then requests no live migration.
+	// ReportsDisks makes the hosts report their local disks, and OrderAny mark every second cluster as disposable.
+	ReportsDisks bool
 
 	Spared []string // Spared names the hosts that no fault will hit, and whose guests must therefore continue.
+
+	// abandoned holds the clusters for whose VMs an operator has asserted that their hosts no longer run them.
+	abandoned     map[string]bool
+	newestTable   *virtual.Table // newestTable is the table of the epoch newestTableIn.
+	newestTableIn Epoch
 
 	hosts     []*Host
 	record    Record
@@ -69,6 +76,7 @@ type Host struct {
 func New(fail func(guarantee, format string, args ...any), trace func(host int, format string, args ...any)) *Checker {
 	return &Checker{
 		Fail: fail, Trace: trace, clusterOf: map[uint64]string{}, clustersOf: map[vmKey][]string{}, mayHaveShrunk: map[string]bool{},
+		abandoned: map[string]bool{},
 	}
 }
 
@@ -88,7 +96,7 @@ func (ck *Checker) Offers() (hosts []virtual.Host) {
 }
 
 // Placed is called when a host's daemon publishes the placement for an epoch with the given level-0 groups. It checks
-// V1 to V3, V5 and V8, and submits the reports that the host would send in response.
+// V1 to V3, V5, V6 and V8, and submits the reports that the host would send in response.
 func (ck *Checker) Placed(h *Host, k Epoch, groups []*view.Group, table *virtual.Table) {
 	if guarantee, violation := ck.record.AddPlacement(k, groups, table); guarantee != "" {
 		ck.Fail(guarantee, "%s: %s", h.Name, violation)
@@ -96,6 +104,7 @@ func (ck *Checker) Placed(h *Host, k Epoch, groups []*view.Group, table *virtual
 	ck.Trace(h.ID, "%s", Describe(table))
 	ck.followGuests(k, table)
 	ck.checkEnded(k, table)
+	ck.checkLocalDisks(k, table)
 	h.table = table
 	ck.CheckOneCopy(h)
 	for i := range table.Clusters {
@@ -106,6 +115,8 @@ func (ck *Checker) Placed(h *Host, k Epoch, groups []*view.Group, table *virtual
 			case m.Host != h.Name:
 			case m.Stopped:
 				ck.Order(h, c.Name, virtual.Order{Kind: virtual.OrderRelease, Names: c.MachineName(m), Host: h.Name, Version: table.Version})
+			case ck.reportsDisk(table, c, m):
+				ck.reportDisk(h, table, c, m)
 			case ck.created > 0 && m.ID%4 == 0: // In runs with random orders, some VMs fail on every host.
 				ck.Order(h, c.Name, virtual.Order{Kind: virtual.OrderFail, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
 			case m.Moving && ck.created > 0 && m.Since%3 == 0 && h.transferred[m.ID] != m.Since: // Some migrations fail.
@@ -134,7 +145,7 @@ func (h *Host) PowerOff() {
 	clear(h.transferred)
 }
 
-// Running returns the IDs of the host's VMs whose frames reach the network.
+// Running returns the IDs of the VMs that the host runs under its lease.
 func (h *Host) Running() map[uint64]bool {
 	r, now := h.Register()
 	run := Running(h.Name, h.table, r, now)
@@ -176,19 +187,36 @@ func Running(host string, table *virtual.Table, r *control.Register, now control
 	return run
 }
 
+// reachable is like Running, but includes the tied VMs that the host runs without a lease.
+func (h *Host) reachable() map[uint64]bool {
+	run := map[uint64]bool{}
+	maps.Copy(run, h.Running())
+	addTied(run, h.Name, h.table)
+	return run
+}
+
 // CheckOneCopy checks that no VM of the host also runs on another host (V1).
 func (ck *Checker) CheckOneCopy(h *Host) {
-	run := h.Running()
+	run := h.reachable()
 	for _, o := range ck.hosts {
 		if o == h || len(run) == 0 {
 			continue
 		}
-		for id := range o.Running() {
-			if run[id] {
+		for id := range o.reachable() {
+			if run[id] && !ck.mayRunTwice(id, h, o) {
 				ck.Fail("V1", "VM %d runs on both %s and %s", id, h.Name, o.Name)
 			}
 		}
 	}
+}
+
+// mayRunTwice reports whether two hosts may both have a VM with the given ID on the network. One of them must lack a lease,
+// and either an operator has abandoned its disk, or the cluster has lost its table and assigned the ID again.
+func (ck *Checker) mayRunTwice(id uint64, a, b *Host) bool {
+	c, m := Find(a.table, id)
+	d, n := Find(b.table, id)
+	areLeased := a.Running()[id] && b.Running()[id]
+	return !areLeased && (ck.abandoned[c.Name] || keyOf(a.table, c, m) != keyOf(b.table, d, n))
 }
 
 // Describe formats the placement of each VM as name(ID):host[standby].
@@ -224,6 +252,9 @@ func (ck *Checker) OrderAny(r *rand.Rand) {
 			Name: "vc" + strings.Repeat("x", ck.created), Count: 1 + r.IntN(4),
 			Image: "/disk.qcow2", CPUs: 1 + r.IntN(2), Memory: 1 << 30, MaxPerHost: r.IntN(3),
 		}}
+		if ck.ReportsDisks && ck.created%2 == 1 {
+			o.Spec.Wait = 1
+		}
 		name = o.Spec.Name
 		ck.created++
 	}

@@ -7,7 +7,7 @@ import (
 	"rollcall/control/virtual"
 )
 
-// Abandoned finds a VM that the shown epoch k assigns to another host than the one with its disk (V6). It returns the
+// Abandoned finds a VM that the shown epoch k assigns to another host than its last one (V6). It returns the
 // last shown epoch in which that VM was still with its disk, and a description, which is empty if there is no such VM.
 // If there are several, it returns the one that was with its disk most recently.
 //
@@ -18,14 +18,14 @@ func (r *Record) Abandoned(k Epoch) (lastTogether Epoch, what string) {
 	for i := range table.Clusters {
 		c := &table.Clusters[i]
 		for _, m := range c.Machines {
-			if c.Image == "" || m.Since != 0 || m.Host == "" || m.Disk == "" {
+			if m.Since != 0 || m.Host == "" || m.Disk == "" {
 				continue
 			}
 			name := c.MachineName(&m)
 			for before := at - 1; before > latest; before-- {
 				if runsWithDisk(r.shown[before].table, name, &m) {
 					latest, lastTogether = before, r.shown[before].Epoch
-					what = fmt.Sprintf("epoch %d starts %s on %s without its disk on %s", k.Seq, name, m.Host, m.Disk)
+					what = fmt.Sprintf("epoch %d starts %s on %s instead of %s", k.Seq, name, m.Host, m.Disk)
 				}
 			}
 		}

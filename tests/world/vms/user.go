@@ -32,7 +32,7 @@ func (u *User) Order(host int) (control.VirtualOrder, string) {
 	if !u.exists {
 		u.created++
 		o = &virtual.Order{
-			Kind: virtual.OrderCreate,
+			Kind: virtual.OrderCreate, Key: "key",
 			Spec: &virtual.Spec{Name: u.cluster(host), Count: int(u.Count), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30},
 		}
 		if u.Image {

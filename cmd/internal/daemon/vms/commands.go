@@ -59,7 +59,8 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 		order.Taken = s.hostAddresses(ctx, in.Cluster.Top)
 	}
 	unknown := ""
-	if slices.Contains([]virtual.OrderKind{virtual.OrderStart, virtual.OrderStop, virtual.OrderMove, virtual.OrderDismiss}, order.Kind) {
+	movesAnywhere := order.Kind == virtual.OrderMove && order.To == ""
+	if slices.Contains([]virtual.OrderKind{virtual.OrderStart, virtual.OrderStop, virtual.OrderMove, virtual.OrderDismiss}, order.Kind) && !movesAnywhere {
 		// Slurm passes all the VMs that it needs in one command, so an unknown name must not hold up the others.
 		if known, others, err := s.Table().Known(order.Names); err == nil && known != "" {
 			order.Names, unknown = known, others
@@ -68,6 +69,9 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	before := s.Table()
 	if err := validateOrder(&s.Config.Virtual, s.Config.VirtualHost(), before, in.Cluster.Top, &order); err != nil {
 		return err
+	}
+	if movesAnywhere {
+		return s.moveAnywhere(ctx, in.Cluster.Top, order.Names, o.DryRun)
 	}
 	if err := s.checkBootFilesOnHosts(ctx, in.Cluster.Top, order.Spec); err != nil || o.DryRun {
 		return err

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"rollcall/control"
 	"rollcall/control/virtual"
@@ -27,56 +28,52 @@ func waitingFor(t *virtual.Table, host string) (ids []uint64) {
 // explainWaits says of each VM that waits for its last host why it waits. The entries of described
 // correspond to c.Machines.
 func (s *Hosting) explainWaits(t *virtual.Table, c *virtual.Cluster, described []publish.VirtualMachine) {
-	in, grace := s.Installed(), s.Config.VirtualGracePeriod()
+	in := s.Installed()
 	if in == nil {
 		return
 	}
 	members := sync.OnceValue(func() map[string]bool { return memberNames(in.Cluster.Top) })
 	for i := range c.Machines {
-		m, d := &c.Machines[i], &described[i]
-		switch r := t.RecordOf(c, m); {
-		case m.Host != "" || m.Disk == "" || m.Stopped || m.Anew:
-		case !r.Disk.IsLocal() && !hasLocalDisks(&s.Config.Virtual, c):
-			if r.Marks.Has(virtual.MarkBooting) && c.Wait == 0 {
-				d.Why = fmt.Sprintf("it waits up to %v for %s, which ran it before the outage, and then for a host with capacity",
-					control.ReturnTime(s.Config.FoundWait), m.Disk)
-			}
-		case s.inMaintenance(m.Disk):
-			d.WaitsFor = publish.WaitMaintenance
-			d.Why = fmt.Sprintf("it waits for %s, which has its disk and is under network maintenance", m.Disk)
-		case members()[m.Disk] && r.Disk.IsLocal():
-			d.WaitsFor = publish.WaitUnavailable
-			d.Why = waitsUntilMoved(m.Disk, "but "+s.whyUnavailable(t, m.Disk), d.Name)
-		case members()[m.Disk]:
-		case (r.Marks.Has(virtual.MarkQueued) || isHeldAsUnusable(&r)) && c.Wait >= 0:
-			d.WaitsFor = publish.WaitStopped
-			d.Why = waitsUntilMoved(m.Disk, "and was not running it", d.Name)
-		case r.Marks.Has(virtual.MarkBooting) && r.Disk.IsLocal() && c.Wait >= 0:
-			d.WaitsFor = publish.WaitBoot
-			d.Why = waitsUntilMoved(m.Disk, "and was lost with other nodes", d.Name)
-		case c.Wait != 0:
-			d.WaitsFor = publish.WaitHost
-		case grace > 0:
-			d.WaitsFor = publish.WaitGracePeriod
-			d.Why = fmt.Sprintf("it waits for %s, which has its disk and is out of the view; after %v a host with capacity starts it from its image",
-				m.Disk, grace)
-			if r.Disk.IsLocal() {
-				d.Why += ", if a majority of the founders is in the view"
-			}
-		case r.Disk.IsLocal():
-			d.Why = fmt.Sprintf("it waits for %s, which has its disk, or for a majority of the founders and a host with capacity", m.Disk)
+		m := &c.Machines[i]
+		if m.Host != "" || m.Disk == "" || m.Stopped || m.Anew {
+			continue
+		}
+		if reason, why := s.explainWait(t, c, m, members()); reason != "" {
+			described[i].WaitsFor, described[i].Why = reason, why
 		}
 	}
 }
 
-// isHeldAsUnusable reports whether a VM waits without a limit because its host could not start it with its local disk.
-func isHeldAsUnusable(r *virtual.Record) bool {
-	return r.Disk.IsLocal() && r.Marks.Has(virtual.MarkUnusable)
-}
-
-// waitsUntilMoved explains a wait without a limit. state continues the sentence about the host.
-func waitsUntilMoved(host, state, vm string) string {
-	return fmt.Sprintf("it waits for %s, which has its disk %s; rollcall vc move %s starts it elsewhere without its data", host, state, vm)
+// explainWait returns why a VM waits for its last host, or "" if it only lacks capacity. members holds the nodes in the view.
+func (s *Hosting) explainWait(t *virtual.Table, c *virtual.Cluster, m *virtual.Machine, members map[string]bool) (publish.WaitReason, string) {
+	r, name := t.RecordOf(c, m), c.MachineName(m)
+	isPresent, isLocal := members[m.Disk], r.MayHaveLocalDisk(c, s.Config.Virtual.Disks == "")
+	waits, remedy, then := "it waits for "+m.Disk, "rollcall vc move "+name+" starts it elsewhere", "starts it"
+	if isLocal {
+		waits += ", which has its disk"
+		remedy, then = "rollcall vc disks abandon "+name+" starts it elsewhere without its data", "starts it without its data"
+	} else {
+		waits += ", which ran it last"
+	}
+	wait := max(s.Config.VirtualGracePeriod(), time.Duration(c.Wait)*time.Second)
+	switch {
+	case isPresent && (isLocal || r.IsTied(c)):
+		return publish.WaitUnavailable, fmt.Sprintf("%s but %s; %s", waits, s.whyUnavailable(t, m.Disk), remedy)
+	case isPresent:
+		return "", ""
+	case s.inMaintenance(m.Disk):
+		return publish.WaitMaintenance, waits + " and is under network maintenance"
+	case r.IsTied(c), isLocal && c.Wait == 0:
+		return publish.WaitHost, fmt.Sprintf("%s and is out of the view; if that host will not return, %s", waits, remedy)
+	case len(members) == 1:
+		return publish.WaitBoot, waits + "; no VM moves while the view has only one node"
+	case r.Marks.Has(virtual.MarkBooting):
+		return publish.WaitBoot, fmt.Sprintf("%s and has not returned since the outage; after %v, a host with capacity %s",
+			waits, max(wait, control.ReturnTime(s.Config.FoundWait)), then)
+	case wait == 0:
+		return "", ""
+	}
+	return publish.WaitGracePeriod, fmt.Sprintf("%s and is out of the view; after %v, a host with capacity %s", waits, wait, then)
 }
 
 // whyUnavailable says why a host that is in the view does not run a VM whose disk it has.
@@ -100,11 +97,11 @@ type standbys struct {
 	result *virtual.Table
 }
 
-// withStandbys returns the table as operators should see it. VMs with local disks have no standby host in the agreed
-// table, so it fills in the hosts that have the capacity to start them after the grace period.
+// withStandbys returns the table as operators should see it. With a grace period, VMs have no standby host in the
+// agreed table, so it fills in the hosts that have the capacity to start them after that period.
 func (s *Hosting) withStandbys(t *virtual.Table) *virtual.Table {
 	in, cache := s.Installed(), &s.standbys
-	if in == nil || s.Config.Virtual.Disks != "" {
+	if in == nil || s.Config.VirtualGracePeriod() == 0 {
 		return t
 	}
 	cache.mu.Lock()

@@ -7,7 +7,7 @@
 // Start reading at hosting.go. The other files cover:
 //
 //   - the connections to the rest of the daemon and to other hosts: part.go and rpcs.go
-//   - operator commands: commands.go, validate.go, hosts.go, disks.go, forgotten.go and console.go
+//   - operator commands: commands.go, validate.go, move.go, hosts.go, disks.go, forgotten.go and console.go
 //   - the desired state that rollcall-vmd receives: desired.go
 //   - the orders and events that follow from this host's state: reports.go, records.go, events.go, availability.go and
 //     storage.go

@@ -28,7 +28,7 @@ func recordsIn(t *virtual.Table, network netip.Prefix) publish.VirtualRecords {
 	for _, run := range t.Records.Runs {
 		if run.Ended != 0 {
 			records = append(records, publish.VirtualRecord{
-				First: run.First, Last: run.Last, Identity: identityText(run.Identity), Deleted: run.Marks.Has(virtual.MarkDeleted),
+				First: run.First, Last: run.Last, Identity: identityText(run.Identity), Lost: run.Lost,
 			})
 		}
 	}
@@ -43,6 +43,7 @@ func recordsIn(t *virtual.Table, network netip.Prefix) publish.VirtualRecords {
 			First: m.ID, Last: m.ID, Identity: identityText(r.Identity), Cluster: c.Name, Number: m.Number,
 			Address: r.Address(m.ID, network).Addr(), Serial: r.Disk.Serial, Shared: r.Disk.Shared, Shutdown: r.Shutdown,
 			Revision: r.Disk.Revision, Copied: r.Marks.Has(virtual.MarkCopied), Unusable: r.Marks.Has(virtual.MarkUnusable | virtual.MarkMissing),
+			Lost: r.Lost,
 		})
 	}
 	slices.SortFunc(records, func(a, b publish.VirtualRecord) int { return cmp.Compare(a.First, b.First) })
@@ -50,9 +51,10 @@ func recordsIn(t *virtual.Table, network netip.Prefix) publish.VirtualRecords {
 }
 
 // describeRecord adds a VM's record to its description.
-func describeRecord(d *publish.VirtualMachine, r *virtual.Record, network netip.Prefix) {
+func describeRecord(d *publish.VirtualMachine, c *virtual.Cluster, r *virtual.Record, network netip.Prefix) {
 	d.Identity, d.Address = identityText(r.Identity), r.Address(d.ID, network).String()
-	d.ReplaceDisk = r.Marks.Has(virtual.MarkReplace)
+	d.ReplaceDisk, d.AcceptDisk = r.Marks.Has(virtual.MarkReplace), r.Marks.Has(virtual.MarkAccept)
+	d.Tied = r.IsTied(c)
 	if r.Disk.Serial > 0 {
 		d.NewestDisk = new(publish.VirtualDisk(r.Disk))
 	}

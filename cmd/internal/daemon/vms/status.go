@@ -60,7 +60,7 @@ func describeVMs(t *virtual.Table, c *virtual.Cluster, network netip.Prefix, rep
 			ID: m.ID, Name: c.MachineName(m),
 			Host: m.Host, Next: m.Next, Disk: m.Disk, Moving: m.Moving, Stopped: m.Stopped, Ordered: m.Since, State: publish.MachineWaits,
 		}
-		describeRecord(&described[i], new(t.RecordOf(c, m)), network)
+		describeRecord(&described[i], c, new(t.RecordOf(c, m)), network)
 		described[i].LostData = t.HasLostData(c, m)
 		describeState(&described[i], c, m, reports)
 	}
@@ -84,8 +84,6 @@ func describeState(d *publish.VirtualMachine, c *virtual.Cluster, m *virtual.Mac
 	case reports == nil:
 	case m.Host != "":
 		d.State, d.Why = publish.MachineUnknown, "rollcalld on "+m.Host+" did not report its status"
-	case c.Wait != 0 && m.Disk != "":
-		d.Why = "it waits for " + m.Disk + ", which is out of the view or has no capacity; run rollcall vc move to start it on another host"
 	case d.Why == "":
 		d.Why = "no eligible host has capacity"
 	}
@@ -163,7 +161,7 @@ func (s *Hosting) CountWithoutStandby() map[string]int {
 		for _, m := range c.Machines {
 			if m.Host == s.Config.Node && !m.Stopped {
 				alone[c.Name] += 0
-				if m.Next == "" && c.Wait == 0 {
+				if m.Next == "" && c.Wait == 0 && !new(t.RecordOf(c, &m)).IsTied(c) {
 					alone[c.Name]++
 				}
 			}

@@ -33,7 +33,7 @@ func validateOrder(v *config.Virtual, isHost bool, t *virtual.Table, top *view.G
 		return fmt.Errorf("%s a virtual cluster: %d VMs requested, but at most %d are allowed", o.Kind, count, publish.VirtualMachinesMax)
 	}
 	next, err := t.Give(&withNetwork)
-	if err = cmp.Or(checkMigration(v, t, o), err); err != nil {
+	if err = cmp.Or(checkMigration(v, t, o), err, checkDiskDecision(t, o)); err != nil {
 		return err
 	}
 	if o.Spec != nil {

@@ -31,7 +31,7 @@ type unusableDiskError struct {
 }
 
 func (e *unusableDiskError) Error() string {
-	return e.problem + ": " + cmp.Or(e.remedy, "put it back, or run rollcall vc move to start without the data")
+	return e.problem + ": " + cmp.Or(e.remedy, "put it back, or run rollcall vc disks abandon to start without the data")
 }
 
 func missingDisk(path string) error {
@@ -135,15 +135,15 @@ func checkDisk(ctx context.Context, path string, a *assignment, retained retaine
 func labelForStart(path string, stored *diskLabel, a *assignment, retained retainedDisks, shared bool) (l *diskLabel, err error) {
 	newest := cmp.Or(a.spec.NewestDisk, &publish.VirtualDisk{})
 	isExpected := shared && hasSharedDisk(a) || !shared && hasDataHere(a)
-	const remedy = "put back the newest disk with its label, or run rollcall vc move to start with this one"
+	const remedy = "put back the newest disk with its label, or run rollcall vc disks accept to start with this one"
 	switch {
 	case stored != nil && a.spec.Identity != "" && !a.spec.Identity.Matches(stored.Identity):
 		return nil, nil
 	case stored != nil && !stored.isOlderThan(newest.Serial, newest.Revision):
 		l = new(*stored)
-	case stored != nil && !isExpected:
+	case a.spec.ReplaceDisk, stored != nil && !isExpected:
 		return nil, nil
-	case a.spec.ReplaceDisk || !isExpected:
+	case a.spec.AcceptDisk || !isExpected:
 		l, err = retained.labelAsNewest(path, stored, ownerIn(a), newest.Serial, shared)
 		l.Blank = true
 	case stored == nil:

@@ -50,13 +50,6 @@ func (rec *reconciler) evictForeign(p *pass, m *vm) error {
 	return nil
 }
 
-// isDeleted reports whether an operator has deleted the VM to which the local disk in m's directory belongs.
-func isDeleted(records publish.VirtualRecords, m *vm) bool {
-	r := records.Find(m.report.ID)
-	l, _ := readLabel(filepath.Join(m.dir, diskFile))
-	return l.belongsTo(r) && r.Deleted
-}
-
 // reportDisk returns the report on the disk of a VM that runs here, waits here, or whose disk this host keeps. It
 // returns nil if there is nothing to report.
 func (rec *reconciler) reportDisk(ctx context.Context, p *pass, m *vm) *publish.MachineDisk {

@@ -69,22 +69,25 @@ func TestVMStartsOnlyWithItsNewestDisk(t *testing.T) {
 	changeBase := func(d *recordedDisk) { writeFile(t, d.base, strings.Repeat("b", 1024)) }
 	removeImage := func(d *recordedDisk) { must.Do(t, os.Remove(d.cluster.Image)) }
 	consent := func(d *recordedDisk) { d.spec.ReplaceDisk = true }
+	accept := func(d *recordedDisk) { d.spec.AcceptDisk = true }
 	share := func(d *recordedDisk) { d.spec.NewestDisk.Shared = true }
 	for name, c := range map[string]struct {
 		changes []func(*recordedDisk)
 		want    string
 	}{
-		"no change":                      {nil, "starts with 2.6, blank false"},
-		"a shared disk":                  {[]func(*recordedDisk){share}, "starts with 2.6, blank false"},
-		"an outdated shared disk":        {[]func(*recordedDisk){share, outdate}, "is older than"},
-		"an outdated copy":               {[]func(*recordedDisk){outdate}, "is older than"},
-		"an outdated copy with consent":  {[]func(*recordedDisk){outdate, consent}, "starts with 3.0, blank true"},
-		"no label":                       {[]func(*recordedDisk){unlabel}, "has no label"},
-		"no label with consent":          {[]func(*recordedDisk){unlabel, consent}, "starts with 3.0, blank true"},
-		"the label of another disk":      {[]func(*recordedDisk){swap}, "has no label"},
-		"a changed backing file":         {[]func(*recordedDisk){changeBase}, "has changed"},
-		"no label and a changed image":   {[]func(*recordedDisk){unlabel, changeBase, consent}, "makes way"},
-		"consent without a usable image": {[]func(*recordedDisk){removeImage, consent}, "is missing"},
+		"no change":                              {nil, "starts with 2.6, blank false"},
+		"a shared disk":                          {[]func(*recordedDisk){share}, "starts with 2.6, blank false"},
+		"an outdated shared disk":                {[]func(*recordedDisk){share, outdate}, "is older than"},
+		"an outdated copy":                       {[]func(*recordedDisk){outdate}, "is older than"},
+		"an accepted outdated copy":              {[]func(*recordedDisk){outdate, accept}, "starts with 3.0, blank true"},
+		"an abandoned outdated copy":             {[]func(*recordedDisk){outdate, consent}, "makes way"},
+		"no label":                               {[]func(*recordedDisk){unlabel}, "has no label"},
+		"an accepted disk without a label":       {[]func(*recordedDisk){unlabel, accept}, "starts with 3.0, blank true"},
+		"the label of another disk":              {[]func(*recordedDisk){swap}, "has no label"},
+		"a changed backing file":                 {[]func(*recordedDisk){changeBase}, "has changed"},
+		"no label and a changed image":           {[]func(*recordedDisk){unlabel, changeBase, accept}, "has changed"},
+		"an abandoned disk with a changed image": {[]func(*recordedDisk){changeBase, consent}, "makes way"},
+		"consent without a usable image":         {[]func(*recordedDisk){removeImage, consent}, "is missing"},
 	} {
 		d := newRecordedDisk(t, filepath.Join(t.TempDir(), "db1.7", diskFile))
 		for _, change := range c.changes {
@@ -100,6 +103,15 @@ func TestVMStartsOnlyWithItsNewestDisk(t *testing.T) {
 		if !strings.Contains(got, c.want) {
 			t.Errorf("with %s: %s, want %s", name, got, c.want)
 		}
+	}
+}
+
+func TestAcceptingCreatesNoDisk(t *testing.T) {
+	d := newRecordedDisk(t, filepath.Join(t.TempDir(), "db1.7", diskFile))
+	d.spec.AcceptDisk = true
+	must.Do(t, os.Remove(d.path))
+	if _, err := provideDisk(t.Context(), filepath.Dir(d.path), d.assignment, nil); err == nil || !strings.Contains(err.Error(), "is missing") {
+		t.Errorf("a start without the accepted disk gives %v, want a missing disk", err)
 	}
 }
 

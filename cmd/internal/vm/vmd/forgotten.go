@@ -20,7 +20,7 @@ import (
 
 // The lack of a record is no order to stop, because the cluster may have lost its table. Each VM's directory therefore
 // holds a description, from which an operator can recover the VM. Until then the host leaves such a forgotten VM alone.
-// Its guest keeps its old fencing token, so the fence stays closed.
+// Its guest is disconnected, because the cluster may give its address to another VM.
 //
 // If the cluster returns to an earlier table, a guest that has started or arrived here since is ahead of its record. It
 // is left alone in the same way, unless that table expects it here too.
@@ -75,7 +75,7 @@ func (p *pass) isForgotten(d *publish.VirtualDescription) bool {
 	return canRecover && !p.desired.Records.Knows(d)
 }
 
-// isAhead reports whether the VM has a fenced guest that has run with a newer disk than the cluster records. d is the VM's
+// isAhead reports whether the VM has a guest from an earlier membership, with a newer disk than the cluster records. d is the VM's
 // description, and may be nil.
 func (p *pass) isAhead(m *vm, d *publish.VirtualDescription) bool {
 	isFenced := m.guest != nil && m.hasStaleToken(p.token)
@@ -111,7 +111,7 @@ func (a *assignment) withoutPreviousHost() *assignment {
 }
 
 // needsID reports whether a forgotten VM must make way for the VM that has its ID now. A VM that has never run waits
-// instead, unless an operator has moved it.
+// instead, unless an operator has abandoned its disk.
 func (rec *reconciler) needsID(p *pass, id uint64) bool {
 	a := p.assigned[id]
 	if a == nil {
@@ -127,10 +127,13 @@ func (rec *reconciler) keepForgotten(ctx context.Context, p *pass, m *vm, d *pub
 	if !p.desired.Valid || rec.daemonLost.Load() {
 		rec.stopIfClaimed(ctx, p, m)
 	}
+	if p.desired.Valid {
+		rec.disconnect(m)
+	}
 	result := stepResult{description: m.reportDescription(d), next: time.Now().Add(p.next)}
 	if a := p.assigned[d.ID]; a != nil {
 		why := fmt.Sprintf("its ID belongs to %s, which the cluster has forgotten: delete %s and run rollcall vc recover, "+
-			"or run rollcall vc move to end the forgotten VM and retain its disk", m.dir, a.spec.Name)
+			"or run rollcall vc disks abandon to end the forgotten VM and retain its disk", m.dir, a.spec.Name)
 		result.report = &publish.MachineReport{ID: d.ID, State: publish.MachineWaits, Ordered: a.spec.Ordered, Why: why}
 		result.disk = &publish.MachineDisk{Identity: a.spec.Identity, Unusable: true}
 	}
@@ -164,13 +167,13 @@ func (rec *reconciler) checkNamesakes(ctx context.Context, records publish.Virtu
 func namesakeError(disk string) error {
 	return &unusableDiskError{
 		problem: "the unknown disk " + disk + " has its name",
-		remedy:  "restore that disk with --to, delete it, or run rollcall vc move to start from the image",
+		remedy:  "restore that disk with --to, delete it, or run rollcall vc disks abandon to start from the image",
 	}
 }
 
 // checkNamesakesElsewhere returns an error unless all hosts report that they have no unknown disk with a VM's name.
 func (rec *reconciler) checkNamesakesElsewhere(ctx context.Context, name string) error {
-	const remedy = "see rollcall vc disks, or run rollcall vc move to start from the image"
+	const remedy = "see rollcall vc disks, or run rollcall vc disks abandon to start from the image"
 	all, err := rec.clusterDisks.get(ctx, rec.client)
 	if err != nil {
 		return &unusableDiskError{problem: "failed to ask the other hosts for an unknown disk with its name: " + oneLine(err), remedy: remedy}

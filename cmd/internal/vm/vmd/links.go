@@ -14,6 +14,8 @@ type connector interface {
 	// Connect makes sure that the tap device of a running VM is up and attached to a working bridge. It reports whether
 	// it had to repair anything.
 	Connect(id uint64) (repaired bool, _ error)
+	// Unplug detaches the tap device from its bridge, until the next call of Connect.
+	Unplug(id uint64) error
 }
 
 // reconcileTap reconnects a running VM if its bridge has been replaced, as ifdown and ifup do.
@@ -33,6 +35,23 @@ func (rec *reconciler) reconcileTap(m *vm, a *assignment) {
 	if err != nil && m.report.Offline != before {
 		rec.log.Warn().Err(err).Str("machine", a.spec.Name).Msg("the VM has no network")
 	}
+}
+
+// whyDisconnected is the report on a guest that disconnect has taken off its bridge.
+const whyDisconnected = "the cluster has forgotten it"
+
+// disconnect takes a forgotten guest off its bridge until reconcileTap reconnects it. The fence would not suffice, because
+// that of a tied VM never closes.
+func (rec *reconciler) disconnect(m *vm) {
+	driver, ok := rec.driver.(connector)
+	if !ok || m.guest == nil || m.report.Offline == whyDisconnected {
+		return
+	}
+	if err := driver.Unplug(m.report.ID); err != nil {
+		rec.log.Error().Err(err).Str("folder", m.dir).Msg("failed to disconnect a VM that the cluster has forgotten")
+		return
+	}
+	m.report.Offline = whyDisconnected
 }
 
 // watchLinks requests a pass after a network device has changed, at most once in retryMin, until ctx is canceled.

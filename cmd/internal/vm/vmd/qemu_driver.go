@@ -223,7 +223,7 @@ func (e *qemuDriver) Fence(a *assignment) error {
 	if err != nil {
 		return fmt.Errorf("key of virtual cluster %s: %w", a.cluster.Name, err)
 	}
-	if a.token != nil {
+	if a.token != nil && !a.spec.Tied { // No other host starts a tied VM when this host loses its lease.
 		incarnation, err := strconv.ParseUint(a.token.Incarnation, 16, 64)
 		if err != nil {
 			return fmt.Errorf("incarnation %q of this host: %w", a.token.Incarnation, err)

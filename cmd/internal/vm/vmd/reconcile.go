@@ -235,7 +235,7 @@ func (rec *reconciler) retryAfterError(p *pass, name string, err error, message 
 	p.repeatWithin(retryMin)
 }
 
-// renewToken handles a VM that kept running behind its closed fence while the host was out of the view. The VM
+// renewToken handles a VM that kept running while the host was out of the view. The VM
 // continues under the new fencing token. If another host has run the VM since, this copy is out of date, and is
 // discarded so that the VM boots again.
 func (rec *reconciler) renewToken(m *vm, a *assignment) error {
@@ -251,11 +251,14 @@ func (rec *reconciler) renewToken(m *vm, a *assignment) error {
 
 // reconcileRunning handles an assigned VM that is running.
 func (rec *reconciler) reconcileRunning(p *pass, m *vm, a *assignment) {
-	if p.reconnected {
+	if p.reconnected || m.isTied != a.spec.Tied {
 		// An upgraded rollcalld may keep its leases in a different BPF map, so the fence is attached again. It keeps
 		// the VM's own token, because a closed fence must stay closed.
 		if err := rec.driver.Fence(&assignment{cluster: a.cluster, spec: a.spec, token: m.token}); err != nil {
 			rec.log.Error().Err(err).Str("machine", a.spec.Name).Msg("failed to update the VM's fence; keeping the previous one")
+			p.repeatWithin(retryMin)
+		} else {
+			m.isTied = a.spec.Tied
 		}
 	}
 	rec.reconcileTap(m, a)
@@ -328,7 +331,7 @@ func (rec *reconciler) retireIfUnassigned(ctx context.Context, p *pass, m *vm) b
 		return false
 	}
 	if m.guest != nil && m.hasStaleToken(p.token) && slices.Contains(p.desired.Wait, id) {
-		return false // The VM is fenced off and has no other host, so it may yet continue here.
+		return false // The VM has no other host, so it may yet continue here.
 	}
 	if rec.awaitsShutdown(ctx, p, m, rec.shutdownLimit(p, m)) {
 		return false
@@ -343,8 +346,8 @@ func (rec *reconciler) retireIfUnassigned(ctx context.Context, p *pass, m *vm) b
 	return true
 }
 
-// retire stops a VM that this host should not run. The disk stays in place if the VM may use it again, is deleted if
-// an operator has deleted the VM, and is retained in every other case.
+// retire stops a VM that this host should not run. The disk stays in place if the VM may use it again, and is
+// retained otherwise.
 func (rec *reconciler) retire(m *vm, desired *publish.HostedDocument) error {
 	name, wasRunning := filepath.Base(m.dir), m.guest != nil
 	if slices.Contains(desired.Keep, m.report.ID) {
@@ -356,11 +359,7 @@ func (rec *reconciler) retire(m *vm, desired *publish.HostedDocument) error {
 		}
 		return nil
 	}
-	remove := m.discard
-	if isDeleted(desired.Records, m) {
-		remove = m.remove
-	}
-	if err := remove(); err != nil {
+	if err := m.discard(); err != nil {
 		return err
 	}
 	rec.log.Info().Str("machine", name).Msg("removed the VM from this host")

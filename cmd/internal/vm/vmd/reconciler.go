@@ -230,7 +230,7 @@ func (rec *reconciler) removeTrialVM(ctx context.Context, m *vm) (err error) {
 	if m.guest, err = rec.driver.Adopt(ctx, m.dir); err != nil {
 		return err
 	}
-	return m.remove()
+	return m.discard()
 }
 
 // resumeControl begins a step that makes the reconciler follow each adopted VM that is running.

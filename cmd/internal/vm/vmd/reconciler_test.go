@@ -316,10 +316,10 @@ func TestRestartReasonIsReported(t *testing.T) {
 	rec = newTestReconciler(t, dir, d)
 	expect("after a restart of rollcall-vmd", "exited while")
 
-	must.Do(t, rec.vms[8].remove())
+	must.Do(t, rec.vms[8].discard())
 	spec.Ordered = 7
 	expect("after a stop", "operator's request")
-	must.Do(t, rec.vms[8].remove())
+	must.Do(t, rec.vms[8].discard())
 	spec.Anew = "its host cn002 left the view"
 	expect("on another host", "cn002")
 	for _, m := range d.runs {

@@ -149,6 +149,9 @@ func (r retainedDisks) appendDisk(disks []retainedDisk, d publish.RetainedDisk, 
 	if l != nil {
 		d.Serial = l.Serial
 	}
+	if isObsolete(d.Reason) && holdsLostData(l, records.Find(d.MachineID)) {
+		d.Reason = publish.RetainedLost
+	}
 	if isObsolete(d.Reason) && r.period != 0 {
 		// The clock may have been far behind when the disk became obsolete.
 		times := []time.Time{cmp.Or(l.Obsolete, time.Now().Truncate(time.Second)), d.Since, info.ModTime()}
@@ -170,6 +173,12 @@ func retentionReason(d *publish.RetainedDisk, l *diskLabel, records publish.Virt
 		return publish.RetainedReplaced
 	}
 	return publish.RetainedUnused
+}
+
+// holdsLostData reports whether the VM with the record r may have run without the data of the disk with the label l, and
+// no operator has dealt with that.
+func holdsLostData(l *diskLabel, r *publish.VirtualRecord) bool {
+	return r.Lost != 0 && l.Serial >= r.Lost
 }
 
 // isObsolete reports whether a disk that is retained for the given reason may expire (V5).
@@ -217,6 +226,9 @@ func (d *retainedDisk) expire(now, earliest time.Time) (left time.Duration, _ er
 		switch {
 		case isObsolete(d.Reason) && !periodHasBegun:
 			l.Obsolete = now.UTC()
+			l.Recorded = false
+			return retryMin, l.save(d.Path)
+		case d.Reason == publish.RetainedLost && l.Recorded: // The VM has a newer disk, so this one must not return by itself.
 			l.Recorded = false
 			return retryMin, l.save(d.Path)
 		case !isObsolete(d.Reason) && periodHasBegun: // The VM may need the disk after all.

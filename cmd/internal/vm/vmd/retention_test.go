@@ -98,7 +98,10 @@ func TestEveryPathRetainsTheDisk(t *testing.T) {
 			other.Identity = otherIdentity
 			h.apply(&publish.HostedDocument{Valid: true, Records: publish.VirtualRecords{other}})
 		},
-		"a file removed the VM": func(h *diskHost) {
+		"release 0.8 recorded a deletion": func(h *diskHost) {
+			h.apply(&publish.HostedDocument{Valid: true, Records: publish.VirtualRecords{deletedVM(8)}})
+		},
+		"the VM was removed": func(h *diskHost) {
 			h.apply(&publish.HostedDocument{Valid: true, Records: publish.VirtualRecords{{First: 8, Last: 8, Identity: testIdentity}}})
 		},
 		"the VM returns from another host": func(h *diskHost) { h.apply(assigned(2, "n3")) },
@@ -126,13 +129,6 @@ func TestEveryPathRetainsTheDisk(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestDeletedVMLeavesNoDisk(t *testing.T) {
-	h := newDiskHost(t)
-	h.apply(&publish.HostedDocument{Valid: true, Records: publish.VirtualRecords{deletedVM(8)}})
-	h.expectDisk("")
-	h.expectRetained()
 }
 
 func TestEndKeepsDisks(t *testing.T) {
@@ -173,6 +169,20 @@ func TestGuestContinuesWhileItsVMWaits(t *testing.T) {
 		t.Error("an unassigned guest runs behind an open fence")
 	}
 	h.expectDisk("data")
+}
+
+func TestFenceFollowsWhetherVMIsTied(t *testing.T) {
+	h := newDiskHost(t)
+	for i, step := range []struct {
+		tied   bool
+		fences int
+	}{{false, 0}, {true, 1}, {true, 1}, {false, 2}} {
+		desired := assigned(1, "")
+		desired.Clusters[0].Machines[1].Tied = step.tied
+		if h.apply(desired); len(h.fake.fenced) != step.fences || h.fake.started != 1 {
+			t.Errorf("step %d: the fence was replaced %d times, want %d; the VM has started %d times", i, len(h.fake.fenced), step.fences, h.fake.started)
+		}
+	}
 }
 
 func TestRetainedDisksExpire(t *testing.T) {

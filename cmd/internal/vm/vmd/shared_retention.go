@@ -15,13 +15,13 @@ import (
 	"rollcall/view/publish"
 )
 
-// All hosts tend the shared storage, and some of them may have an outdated table. A host therefore deletes a disk only
-// on the record that its VM has ended, and moves it only on the record that another VM has its ID, or in order to start
-// a VM under its name. Any other disk that no VM uses, such as an operator's copy, is listed but stays where it is.
+// All hosts tend the shared storage, and some of them may have an outdated table. A host therefore retains a disk only
+// on the record that its VM has ended or that another VM has its ID, or in order to start a VM under its name.
+// Any other disk that no VM uses, such as an operator's copy, is listed but stays where it is.
 
 func (d *sharedDisks) retained() retainedDisks { return retainedDisks{dir: d.dir, period: d.period} }
 
-// sweep removes or retains the disks of VMs that have ended, and expires retained disks if expire is set. It also
+// sweep retains the disks of VMs that have ended, and expires retained disks if expire is set. It also
 // records and labels the disks that older releases have created.
 func (d *sharedDisks) sweep(records publish.VirtualRecords, expire bool) error {
 	names, listErr := listCurrent(d.dir)
@@ -36,7 +36,9 @@ func (d *sharedDisks) sweep(records publish.VirtualRecords, expire bool) error {
 		switch r := records.Find(id); {
 		case r == nil: // The table may be outdated, so an unknown ID proves nothing.
 		case r.Cluster == "": // The VM has ended.
-			err = errors.Join(err, d.sweepEnded(files, created[id], r))
+			for _, name := range files {
+				err = errors.Join(err, d.sweepEndedFile(name, r))
+			}
 		case r.Serial == 0: // The VM exists, but the cluster has recorded no disk for it.
 			err = errors.Join(err, d.labelReleased(files, created[id], id, records))
 		}
@@ -49,7 +51,7 @@ func (d *sharedDisks) sweep(records publish.VirtualRecords, expire bool) error {
 		}
 	}
 	if err = errors.Join(err, listErr); err != nil {
-		return fmt.Errorf("remove the disks of deleted VMs, and record the others: %w", err)
+		return fmt.Errorf("retain the disks of deleted VMs, and record the others: %w", err)
 	}
 	return nil
 }
@@ -80,18 +82,8 @@ func (d *sharedDisks) retainForgotten(names []string, id uint64, records publish
 	return err
 }
 
-// sweepEnded handles the files that are named after the ID of a VM that has ended. created lists those in
-// createdDir, which lacks a disk that an operator has put back.
-func (d *sharedDisks) sweepEnded(names, created []string, r *publish.VirtualRecord) (err error) {
-	for _, name := range names {
-		err = errors.Join(err, d.sweepEndedFile(name, slices.Contains(created, name), r))
-	}
-	return err
-}
-
-// sweepEndedFile deletes, retains or leaves one file that is named after the ID of a VM that has ended. isRecorded is
-// set if createdDir lists the file.
-func (d *sharedDisks) sweepEndedFile(name string, isRecorded bool, r *publish.VirtualRecord) error {
+// sweepEndedFile handles one file that is named after the ID of a VM that has ended. It deletes only files without data.
+func (d *sharedDisks) sweepEndedFile(name string, r *publish.VirtualRecord) error {
 	if diskName, isLabel := strings.CutSuffix(name, labelSuffix); isLabel {
 		if d.holdsData(diskName) {
 			return nil // A label stays as long as its disk does.
@@ -103,13 +95,8 @@ func (d *sharedDisks) sweepEndedFile(name string, isRecorded bool, r *publish.Vi
 		return d.removeRecorded(name)
 	case !l.belongsTo(r): // Nothing proves that the disk is this VM's.
 		return nil
-	case !r.Deleted: // The VM has ended, but no operator has asked to delete its disk.
-		return d.retain(name)
-	case !isRecorded: // An operator has put the disk back.
-		return d.retain(name)
-	default: // An operator has deleted the VM together with this disk.
-		return d.removeRecorded(name)
 	}
+	return d.retain(name)
 }
 
 // labelReleased records and labels the disk of an existing VM if an older release has created it. names lists the files

@@ -25,6 +25,7 @@ type vm struct {
 	dir     string
 	guest   runningVM      // guest is nil if the VM is not running.
 	token   *publish.Right // token is the fencing token under which the VM runs.
+	isTied  bool           // isTied is set if the fence of the running VM ignores the lease.
 	report  publish.MachineReport
 	retryAt time.Time
 	// pausedSince holds the time at which the running VM was paused, or nil if it is not paused.
@@ -176,6 +177,7 @@ func (m *vm) useToken(a *assignment) error {
 	}
 	if err == nil {
 		m.token, m.ownsDisk = a.token, false
+		m.isTied = a.spec.Tied
 	}
 	return err
 }
@@ -216,8 +218,8 @@ func (m *vm) adopt(ctx context.Context, d driver) (err error) {
 	return nil
 }
 
-// hasStaleToken reports whether the VM's fencing token differs from the current one. If it does, the VM is fenced off,
-// and another host may have run it since.
+// hasStaleToken reports whether the VM's fencing token differs from the current one. If it does, another host may have
+// run the VM since, and the VM is fenced off unless it is tied.
 func (m *vm) hasStaleToken(current *publish.Right) bool {
 	return !sameToken(m.token, current)
 }
@@ -295,14 +297,6 @@ func (m *vm) discard() error {
 	}
 	m.label = nil
 	return discardVMDir(m.dir)
-}
-
-// remove stops the VM and deletes its directory, including the disk. It is only for VMs that no longer exist.
-func (m *vm) remove() error {
-	if err := m.stop(); err != nil {
-		return err
-	}
-	return removeVMDir(m.dir)
 }
 
 // restartReasonFile, in a VM's directory, holds the reason for the latest restart, so that the next rollcall-vmd can

@@ -113,6 +113,17 @@ func TestVMDoesNotUseForeignDirectoryOfItsName(t *testing.T) {
 	}
 }
 
+// withoutRetained is like describeTree, but expects the given number of retained disks and omits them.
+func withoutRetained(t *testing.T, dir string, want int) map[string]fs.FileMode {
+	t.Helper()
+	if disks, err := (retainedDisks{dir: dir}).list(nil); len(disks) != want {
+		t.Errorf("%d disks are retained, want %d: %v", len(disks), want, err)
+	}
+	tree := describeTree(t, dir)
+	maps.DeleteFunc(tree, func(path string, _ fs.FileMode) bool { return strings.HasPrefix(path, "/"+retainedDir) })
+	return tree
+}
+
 // TestDirectoriesOfReleasesAreAdopted uses the files that each release leaves for a VM that runs and for one that is
 // stopped. It also checks that deleting a VM spares an operator's files in its directory.
 func TestDirectoriesOfReleasesAreAdopted(t *testing.T) {
@@ -135,7 +146,7 @@ func TestDirectoriesOfReleasesAreAdopted(t *testing.T) {
 	records := publish.VirtualRecords{existingVM("old1", 1), existingVM("old1", 2), existingVM("old1", 3), existingVM("old1", 4)}
 	rec.reconcile(t.Context(), &publish.HostedDocument{Valid: true, Keep: []uint64{1, 2, 3, 4}, Records: records}, false)
 	rec.reconcile(t.Context(), allDeleted, false)
-	left := describeTree(t, dir)
+	left := withoutRetained(t, dir, 2)
 	for _, path := range []string{"", "/old1.4", "/old1.4/disk.qcow2.backup", "/old1.4/snapshots", "/old1.4/snapshots/console"} {
 		if _, found := left[path]; !found {
 			t.Errorf("%s was deleted", path)
@@ -162,7 +173,7 @@ func TestCopiesOnSharedStorageAreKept(t *testing.T) {
 	for range 2 {
 		must.Do(t, d.sweep(publish.VirtualRecords{deletedVM(1)}, false))
 	}
-	if got := describeTree(t, d.dir); !maps.Equal(got, want) {
+	if got := withoutRetained(t, d.dir, 1); !maps.Equal(got, want) {
 		t.Errorf("the storage contains\n%v\nwant\n%v", got, want)
 	}
 	writeDir(t, d.dir, 0o755, "db1.1.qcow2")
@@ -197,7 +208,7 @@ func TestBackupBeforeUpgradeIsNotAdopted(t *testing.T) {
 	rec := newTestReconciler(t, dir, &fakeDriver{})
 	rec.reconcile(t.Context(), &publish.HostedDocument{Valid: true, Keep: []uint64{1}, Records: publish.VirtualRecords{existingVM("db1", 1)}}, false)
 	rec.reconcile(t.Context(), &publish.HostedDocument{Valid: true, Records: publish.VirtualRecords{deletedVM(1)}}, false)
-	if got := describeTree(t, dir); !maps.Equal(got, want) {
+	if got := withoutRetained(t, dir, 1); !maps.Equal(got, want) {
 		t.Errorf("after the VM's deletion, the directory contains\n%v\nwant\n%v", got, want)
 	}
 }
