@@ -126,7 +126,12 @@ func TestFirstStartIsJudgedByLaunchersDuringOutage(t *testing.T) {
 			defer w.tree.Untrace()
 			check(t, os.WriteFile("traced", nil, 0o600))
 			must.Await(t, time.Minute, "the script has exited", func() bool { w.tree.Reap(); return w.tree.Exited })
-			got := map[[2]bool]string{{true, false}: "finished", {false, true}: "failed", {}: "unknown"}[[2]bool{l.haveAllFinished(), l.provesFailure()}]
+			got := "unknown"
+			if l.haveAllFinished() {
+				got = "finished"
+			} else if l.provesFailure() {
+				got = "failed"
+			}
 			if got != want || w.tree.Status != 0 {
 				t.Errorf("got %q and the status %d, want %q", got, w.tree.Status, want)
 			}

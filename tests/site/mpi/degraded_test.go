@@ -20,8 +20,8 @@ func TestJobsReportLossyLinkAndAvoidItOnRequest(t *testing.T) {
 	peers := newJob(t, avoiding.site)
 	var wrappers []*jobs.Script
 	for _, node := range peers.site.Names() {
-		wrappers = append(wrappers, peers.start(node, `rollcall run --nodes 'n[01-04]' --job-dir ledger --restart 1 --min-nodes 1 --avoid-degraded -- \
-			sh -c 'echo $ROLLCALL_JOB_NODES >> started; while [ -e hold ]; do sleep 0.2; done'`))
+		wrappers = append(wrappers, peers.start(node, `rollcall run --nodes 'n[01-04]' --job-dir ledger --restart 1 --min-nodes 1 \
+			--avoid-degraded -- sh -c 'echo $ROLLCALL_JOB_NODES >> started; while [ -e hold ]; do sleep 0.2; done'`))
 	}
 	peers.until("the peers run", func() bool { return strings.Count(peers.read("started"), "\n") == len(wrappers) })
 	fault := dataplane.Now()

@@ -191,7 +191,8 @@ func (r *tracer) handleStop(thread int, status unix.WaitStatus) {
 		mayContinue = r.handleCall(thread, t)
 	default:
 		var info signalInfo
-		if _, _, errno := unix.Syscall6(unix.SYS_PTRACE, unix.PTRACE_GETSIGINFO, uintptr(thread), 0, uintptr(unsafe.Pointer(&info)), 0, 0); errno == 0 {
+		_, _, errno := unix.Syscall6(unix.SYS_PTRACE, unix.PTRACE_GETSIGINFO, uintptr(thread), 0, uintptr(unsafe.Pointer(&info)), 0, 0)
+		if errno == 0 {
 			t.noteSignal(&info)
 		}
 		deliver = s
