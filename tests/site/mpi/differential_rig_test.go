@@ -64,6 +64,7 @@ type course struct {
 	openStorage func() // openStorage lets the ranks on the node that is cut off continue.
 
 	began       time.Time     // began is the time of the fault.
+	silentSince time.Time     // silentSince is the time from which slurmctld could notice the fault.
 	outage      time.Duration // outage is the time for which the node was cut off, or never until it is back.
 	hasReturned bool
 	hasTimedOut bool // hasTimedOut is true once the test has set the node DOWN.
@@ -166,7 +167,7 @@ func (c *course) advance() {
 	case elapsed >= sc.returns:
 		c.hasReturned = true
 		c.bringBack()
-	case elapsed >= slurmdTimeout && !c.hasTimedOut && !areJobsEnding:
+	case time.Since(c.silentSince) >= slurmdTimeout && !c.hasTimedOut && !areJobsEnding:
 		c.hasTimedOut = true
 		c.query("scontrol update state=down reason=test nodename=" + sc.node)
 	}
@@ -192,6 +193,7 @@ func (c *course) bringBack() {
 // awaitEnds runs the scenario until all jobs have ended. It shortens Slurm's wait after a requeue.
 func (c *course) awaitEnds() {
 	const tick, pollTime = 20 * time.Millisecond, time.Second
+	c.silentSince = time.Now()
 	pendingSince, hasSpare := map[string]time.Time{}, false
 	for {
 		for began := time.Now(); time.Since(began) < pollTime; time.Sleep(tick) {
@@ -218,7 +220,7 @@ func (c *course) awaitEnds() {
 			for trial, j := range c.running {
 				c.Logf("%s is the job %s", trial, j.id)
 			}
-			c.Fatalf("the jobs have not ended within %v:\n%s", scenarioTimeout, list)
+			c.Fatalf("the jobs have not ended within %v:\n%s\n%s", scenarioTimeout, list, c.query("sinfo --list-reasons"))
 		case !hasSpare && ended+len(pendingSince) == len(c.running):
 			c.addSpare(c.scenario, c.running)
 			hasSpare = true

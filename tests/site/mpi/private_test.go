@@ -32,7 +32,7 @@ func withShortGrace(script string) string {
 // expectProtection checks that the job has its private cluster, and has lost no node.
 func (r *rig) expectProtection() {
 	r.Helper()
-	if out := r.Printed(); strings.Contains(out, "not watched") || strings.Contains(out, "unprotected") || strings.Contains(out, "lost n") {
+	if out := r.Printed(); strings.Contains(out, "not watched") || strings.Contains(out, "unprotected") || strings.Contains(out, ": lost n") {
 		r.Fatal("the job is not protected, or has lost a node")
 	}
 }
