@@ -115,6 +115,18 @@ func TestOnlySrunOwnsSteps(t *testing.T) {
 	})
 }
 
+// TestLauncherThatHasLostItsSrunOwnsAStep runs two launchers in a script. The child of the second has exited.
+func TestLauncherThatHasLostItsSrunOwnsAStep(t *testing.T) {
+	t.Chdir(t.TempDir())
+	w := startScript(t, `(sleep 600 & exec -a mpirun sleep 600) & (true & exec -a mpiexec.mpich sleep 600) & echo $! >stuck; `+idle)
+	text, err := os.ReadFile("stuck")
+	check(t, err)
+	must.Await(t, time.Minute, "the second launcher is the only owner", func() bool {
+		owners := w.stepOwners()
+		return len(owners) == 1 && fmt.Sprintln(owners[0]) == string(text)
+	})
+}
+
 // TestGuardSparesSessionOfTrapWhileItMayRun opens one ssh session well before SIGTERM, and another one just before it.
 func TestGuardSparesSessionOfTrapWhileItMayRun(t *testing.T) {
 	const id = "SLURM_JOB_ID=4000000007" // No real job on this host has that ID.

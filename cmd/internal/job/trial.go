@@ -110,14 +110,15 @@ func (s *setup) watchSteps(ctx context.Context, stepOwners func() []int, fail fu
 	}
 }
 
-// stepOwners returns, in ascending order, the IDs of the command's processes that should have a step. The ID 0 stands
-// for a launcher's line without a child, such as an mpirun that has lost its srun.
+// stepOwners returns, in ascending order, the IDs of the command's processes that should have a step. They are each
+// srun, and each other launcher without a child, because an mpirun that has lost its srun waits forever.
 func (w *wrapper) stepOwners() []int {
 	pids, _ := w.tree.SignalAll() // A later check makes up for a failure.
-	pids = slices.DeleteFunc(pids, func(pid int) bool { return !strings.HasPrefix(filepath.Base(proctree.Process(pid).Title()), "srun") })
-	if w.line != nil && !w.tree.HasForked() {
-		pids = append(pids, 0)
-	}
+	pids = slices.DeleteFunc(pids, func(pid int) bool {
+		p := proctree.Process(pid)
+		isChildless := isLauncher(p) && !p.HasChild()
+		return !isChildless && !strings.HasPrefix(filepath.Base(p.Title()), "srun")
+	})
 	slices.Sort(pids)
 	return pids
 }

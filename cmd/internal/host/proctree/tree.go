@@ -150,8 +150,11 @@ func (t *Tree) hasNoRoots() bool {
 func (t *Tree) Exclude(child Process) { t.inherited = append(t.inherited, int(child)) }
 
 // HasForked reports whether the command has a child that still runs.
-func (t *Tree) HasForked() bool {
-	return !t.Exited && slices.ContainsFunc(childLister()(t.pid), func(pid int) bool { _, isAlive := readStat(pid); return isAlive })
+func (t *Tree) HasForked() bool { return !t.Exited && Process(t.pid).HasChild() }
+
+// HasChild reports whether p has a child that still runs.
+func (p Process) HasChild() bool {
+	return slices.ContainsFunc(childLister()(int(p)), func(pid int) bool { _, isAlive := readStat(pid); return isAlive })
 }
 
 // Forward sends a signal to the command alone. Its process ID cannot be reused before Reap has collected it.
