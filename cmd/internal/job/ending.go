@@ -12,7 +12,7 @@ import (
 )
 
 // This file ends a launcher's command so that its ranks keep their time after SIGTERM. srun answers that signal by
-// killing its step, and mpirun kills its ranks a second later. Both therefore get the signal only when the ranks have
+// killing its step, and mpirun kills its ranks a second later. Both are therefore spared until the ranks have
 // ended. srun is paused until then, because it also kills its step for a script's trap, or after the first rank has
 // failed. Slurm refuses such requests while it ends a plain job.
 
@@ -51,15 +51,22 @@ func (w *wrapper) endLaunchers(out *policy.Output) {
 	switch {
 	case e.terminatedAt.IsZero():
 		if !out.AwaitsRanks && !w.hasLocalRanks() {
-			_, _ = w.tree.SignalSelected(isLauncher, syscall.SIGTERM, syscall.SIGCONT) // SIGKILL follows.
+			_, _ = w.tree.SignalSelected(w.needsSIGTERM, syscall.SIGTERM, syscall.SIGCONT) // SIGKILL follows.
 			e.terminatedAt = time.Now()
 		}
 	case time.Since(e.terminatedAt) < launcherExitTime:
-	case w.Script:
-		_, _ = w.signalAll(syscall.SIGKILL) // This spares the traps. The machine repeats it if a process remains.
+	case w.Script, w.tree.Exited: // The remains of a command include its launcher's helpers, and may include a guard.
+		_, _ = w.signalAll(syscall.SIGKILL) // This spares the traps of a script that still runs.
 	default:
 		_, _ = w.tree.SignalSelected(isLauncher, syscall.SIGKILL)
 	}
+}
+
+// needsSIGTERM selects the launchers that get that signal when the guards have ended their ranks. An MPI launcher is
+// aborting by then, and Open MPI can crash on the signal, so it gets one only if some of its ranks may have no guard.
+func (w *wrapper) needsSIGTERM(p proctree.Process) bool {
+	areRanksGuarded := w.guardStep > omittedStep || w.slurm == nil && w.line != nil
+	return isSrun(p) || isLauncher(p) && !areRanksGuarded
 }
 
 // hasLocalRanks reports whether a rank may still run below an MPI launcher. No guard waits for such a rank under Slurm.

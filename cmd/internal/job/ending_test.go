@@ -35,3 +35,17 @@ func TestLaunchersOutlastTheirRanks(t *testing.T) {
 	w.endLaunchers(&policy.Output{})
 	must.Await(t, time.Minute, "both launchers have their signals", func() bool { return exists("srun.signaled") && exists("mpirun.signaled") })
 }
+
+// TestRemainsOfCommandDoNotDelayRestart leaves a process behind that ignores SIGTERM, as the guard of a local rank does.
+func TestRemainsOfCommandDoNotDelayRestart(t *testing.T) {
+	t.Chdir(t.TempDir())
+	w := startScript(t, `(trap '' TERM; `+idle+`) & wait`)
+	w.Script, w.hasGuardService, w.loop = false, true, newLoop(nil)
+	_, err := w.signalAll(syscall.SIGTERM, syscall.SIGCONT)
+	check(t, err)
+	must.Await(t, time.Minute, "no process is left", func() bool {
+		w.endLaunchers(&policy.Output{})
+		w.tree.Reap()
+		return w.tree.Empty
+	})
+}
