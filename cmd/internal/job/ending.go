@@ -71,8 +71,14 @@ func (w *wrapper) needsSIGTERM(p proctree.Process) bool {
 
 // hasLocalRanks reports whether a rank may still run below an MPI launcher. No guard waits for such a rank under Slurm.
 func (w *wrapper) hasLocalRanks() bool {
-	pids, err := w.tree.SignalAll()
-	return err != nil || slices.ContainsFunc(pids, func(pid int) bool { return isRankOfLauncher(proctree.Process(pid)) })
+	search := func() bool {
+		pids, err := w.tree.SignalAll()
+		return err != nil || slices.ContainsFunc(pids, func(pid int) bool { return isRankOfLauncher(proctree.Process(pid)) })
+	}
+	if search() {
+		return true
+	}
+	return search() // A search misses the children of a shell that exits meanwhile.
 }
 
 // isRankOfLauncher reports whether a descendant of the wrapper is an MPI rank below a launcher.

@@ -2,6 +2,7 @@ package job
 
 import (
 	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -24,8 +25,9 @@ func TestLaunchersOutlastTheirRanks(t *testing.T) {
 	must.Await(t, time.Minute, "the rank and the script have their signals", func() bool { return exists("saving") && exists("trapped") })
 	expectSpared := func(awaitsRanks bool) {
 		w.endLaunchers(&policy.Output{AwaitsRanks: awaitsRanks})
-		if !w.ending.terminatedAt.IsZero() || exists("srun.signaled") || exists("mpirun.signaled") {
-			t.Fatalf("a launcher was ended before its ranks; ranks remain on other nodes: %t", awaitsRanks)
+		signaled, _ := filepath.Glob("*.signaled")
+		if isReleased := !w.ending.terminatedAt.IsZero(); isReleased || signaled != nil {
+			t.Fatalf("with ranks on other nodes: %t, the launchers were released: %t, and %q exist", awaitsRanks, isReleased, signaled)
 		}
 	}
 	expectSpared(false)
