@@ -9,6 +9,11 @@ const (
 // diskMutants disable the rules that tie a VM to its newest disk (V5, V6).
 var diskMutants = []mutant{
 	{
+		name:    "a forgotten guest stays on the network",
+		patches: []patch{{vmd + "links.go", "if !ok || m.guest == nil ||", "if true || !ok || m.guest == nil ||"}},
+		check:   vmdTest + "TestForgottenGuestIsOffTheNetwork", breaks: "still on its bridge",
+	},
+	{
 		name:    "a VM leaves its local disk after the grace period",
 		patches: []patch{{"virtual/grace.go", `keepsLocalDisk := c.Wait == 0`, `keepsLocalDisk := c.Wait < 0`}, {"internal/placement/grace_period.go", `case isLocal && c.Wait == 0:`, `case isLocal && r.Disk.Serial == 0 && c.Wait == 0:`}},
 		check:   "grace", breaks: "V6", seeds: "60",

@@ -21,7 +21,7 @@ const (
 
 var (
 	// ownCommand matches a mention of a subcommand, or of the words in its place.
-	ownCommand = regexp.MustCompile(`\brollcall((?: [a-z]+){1,2}(?: restore| dismiss| delete)?)`)
+	ownCommand = regexp.MustCompile(`\brollcall((?: [a-z]+){1,2}(?: restore| dismiss| delete| abandon| accept)?)`)
 	// foreignCommand matches a program and its first arguments. It finds any program in backticks or after "run:", and the
 	// usual tools after the other words that introduce advice, or with a flag at the start of a string.
 	foreignCommand = regexp.MustCompile("(?m)(?:(?:^|[ (])`|(?:^|[;,] |or )run: )([a-z][a-z-]+(?: [^ `\n]+){0,2})|" +

@@ -36,7 +36,7 @@ While the host is shutting down or rebooting, --until-start is implied if system
 state within a second. Otherwise the node stays out after the reboot, so scripts that run during a
 shutdown should pass the flag.
 
-The VMs of this host are restarted elsewhere; those with local disks wait for the grace period.
+The host's VMs restart elsewhere after the grace period, except those with local disks.
 With --drain they are live-migrated first, and the node stays if one of them cannot be moved.`,
 		Example: "  rollcall leave\n  rollcall leave --drain\n  rollcall leave --until-start && systemctl stop rollcalld",
 		Args:    exactly(0),

@@ -361,8 +361,8 @@ func (a *app) vcRoomCommand() *cobra.Command {
 		Use:   "room",
 		Short: "Show the hosts' remaining capacity for VMs",
 		Long: `Show how many CPUs and how much memory each host in the view has left, and whether all VMs could
-restart elsewhere if one host failed. KEEPS is the number of VMs for which a host reserves capacity
-as their standby host. No capacity is reserved for VMs that wait for their local disks.
+restart elsewhere if one host failed. KEEPS is the number of VMs that a host would take over as
+their standby host. VMs that wait for their local disks need none.
 -o nodeset lists the VMs that no other host could take.`,
 		Example: "  rollcall vc room",
 		Args:    exactly(0),

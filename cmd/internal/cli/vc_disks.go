@@ -31,7 +31,7 @@ func (a *app) vcDisksCommand() *cobra.Command {
   unknown   The cluster has no record of the VM.
 
 A disk stays until you delete it. If retain_disks is set in [virtual], replaced and removed disks
-expire after that time. -o wide adds the path of each disk on its host, and -o nodeset lists the hosts.`,
+expire after that time. -o wide adds each disk's path on its host, and -o nodeset lists the hosts.`,
 		Example: "  rollcall vc disks\n  rollcall vc disks restore db1.3f9a1c2e",
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return a.vcDisks(c.Context()) },
@@ -55,8 +55,8 @@ has the disk. The disk that it used until now is retained, so you can go back to
 	c.AddCommand(restore, a.vcAbandonCommand(), a.vcAcceptCommand(), &cobra.Command{
 		Use:   "dismiss NODESET",
 		Short: "Accept that VMs have started without their data",
-		Long: `Accept that VMs have started without their data, which ends the warnings about them. Their old disks
-stay retained, but may expire if retain_disks is set. NODESET names VMs or whole virtual clusters.`,
+		Long: `Accept that VMs have started without their data, which ends the warnings about them. Their old
+disks stay retained, and may then expire. NODESET names VMs or whole virtual clusters.`,
 		Example:           "  rollcall vc disks dismiss 'mpi[3-5]'",
 		Args:              exactly(1),
 		ValidArgsFunction: positional(a.completeVMs),
@@ -79,11 +79,11 @@ stay retained, but may expire if retain_disks is set. NODESET names VMs or whole
 
 func (a *app) vcAbandonCommand() *cobra.Command {
 	c := a.vcNamesCommand("abandon", "Start waiting VMs without their data", "")
-	c.Long = `Start VMs from their image, without their data, if they wait for a disk or for its host. The command
-leaves other VMs alone. It deletes no disk: an old disk that turns up is retained, and can be restored.
+	c.Long = `Start VMs from their image, without their data, if they wait for a disk or for its host. The
+command leaves other VMs alone. It deletes no disk, so you can restore an old one that turns up.
 
-If the host is out of the view, you assert that it is off or cut off from the VMs' network. Otherwise
-two copies of a VM use one address, until that host rejoins and stops its copy.`
+If the host is out of the view, you assert that it is off or cut off from the VMs' network.
+Otherwise two copies of a VM use one address, until that host rejoins and stops its copy.`
 	c.Example = "  rollcall vc disks abandon db1"
 	return c
 }

@@ -31,7 +31,7 @@ const DefaultHooks = "/etc/rollcall/hooks.d"
 const DefaultPriority = 98
 
 // BootTime is the time that a node gets to come back if all hosts may have lost power. The daemon's history and the
-// Slurm service apply it. VMs with local disks wait as long for their hosts.
+// Slurm service apply it. VMs wait as long for their hosts.
 const BootTime = 15 * time.Minute
 
 // Limits of a configuration.

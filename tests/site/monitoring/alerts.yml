@@ -372,7 +372,7 @@ tests:
           - exp_labels: {severity: warning, cluster: tofu, virtual: mpi}
             exp_annotations:
               summary: "tofu: 1 VMs of mpi have started without their data"
-              description: "Run rollcall vc disks, and restore, delete or dismiss their old disks before these expire."
+              description: "Run rollcall vc disks, and restore, delete or dismiss their old disks."
       - {eval_time: 29m, alertname: RollcallMachinesAlone}
       - eval_time: 40m
         alertname: RollcallMachinesAlone

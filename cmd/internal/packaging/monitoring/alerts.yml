@@ -292,7 +292,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value }} VMs of {{ $labels.virtual }} have started without their data"
-          description: "Run rollcall vc disks, and restore, delete or dismiss their old disks before these expire."
+          description: "Run rollcall vc disks, and restore, delete or dismiss their old disks."
 
       - alert: RollcallMachinesAlone
         expr: sum by (cluster, exported_cluster, virtual) (rollcall_machines_alone) > 0 unless on (cluster, exported_cluster) rollcall:away

@@ -46,6 +46,28 @@ func TestForgottenGuestContinuesAfterRecovery(t *testing.T) {
 	h.expectDisk("data")
 }
 
+// bridgeDriver is a fakeDriver whose VMs are on a bridge unless they were unplugged.
+type bridgeDriver struct {
+	*fakeDriver
+	isUnplugged bool
+}
+
+func (d *bridgeDriver) Connect(uint64) (bool, error) { d.isUnplugged = false; return false, nil }
+func (d *bridgeDriver) Unplug(uint64) error          { d.isUnplugged = true; return nil }
+
+// TestForgottenGuestIsOffTheNetwork matters for tied VMs, whose fences stay open.
+func TestForgottenGuestIsOffTheNetwork(t *testing.T) {
+	h, forgotten := newForgettingHost(t)
+	bridge := &bridgeDriver{fakeDriver: h.fake}
+	h.driver = bridge
+	if h.apply(forgotten); !bridge.isUnplugged {
+		t.Error("the forgotten guest is still on its bridge")
+	}
+	if h.apply(described(assigned(2, ""))); bridge.isUnplugged {
+		t.Error("the recovered guest is not on its bridge")
+	}
+}
+
 func TestForgottenGuestEndsIfAnotherClaimWins(t *testing.T) {
 	h, desired := newForgettingHost(t)
 	desired.Records = unassigned(2).Records
