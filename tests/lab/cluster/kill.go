@@ -69,9 +69,10 @@ func (n *Node) processes() (handles []handle, err error) {
 	var found []process
 	for _, entry := range all {
 		pid, err := strconv.Atoi(entry.Name())
-		if err != nil || pid == os.Getpid() {
+		if err != nil || pid == os.Getpid() || !n.runs(pid) {
 			continue
 		}
+		// The second check covers a process ID that was reused before the process was identified.
 		if p, err := identify(pid); err == nil && n.runs(pid) {
 			found = append(found, p)
 		}

@@ -54,6 +54,8 @@ type Options struct {
 	// Extra is inserted at the top of every configuration file.
 	Extra  string `json:"extra,omitempty"`
 	Daemon string `json:"daemon"` // Daemon is the path of rollcalld. See findDaemon.
+	// Programs is a directory that the daemons search for programs before those in PATH, or empty.
+	Programs string `json:"programs,omitempty"`
 	// DieWithParent makes the daemons die with the process that starts them.
 	DieWithParent bool `json:"tied"`
 	// Priority is the real-time priority at which daemons are started, or 0 for none.

@@ -220,6 +220,9 @@ func (c *Cluster) launch(n *Node, program, log string) (*exec.Cmd, error) {
 	defer logFile.Close()
 	d := exec.Command(program, "--config", n.Config())
 	d.Dir, d.Env = "/", append(os.Environ(), n.EnvMarker())
+	if c.options.Programs != "" {
+		d.Env = append(d.Env, "PATH="+c.options.Programs+":"+os.Getenv("PATH"))
+	}
 	d.Stdout, d.Stderr = logFile, logFile
 	d.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if c.options.DieWithParent {

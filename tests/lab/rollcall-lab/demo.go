@@ -30,7 +30,10 @@ func runCommand() *cobra.Command {
 
 func machinesCommand() *cobra.Command {
 	images := ""
-	o := cluster.Options{Nodes: 3, VMHosts: []string{"n01", "n02", "n03"}, Interval: 10 * time.Millisecond, DieWithParent: true}
+	o := cluster.Options{
+		Nodes: 3, VMHosts: []string{"n01", "n02", "n03"}, Interval: 10 * time.Millisecond, DieWithParent: true,
+		Extra: `grace_period = "0s"`,
+	}
 	c := &cobra.Command{
 		Use:   "machines",
 		Short: "Demonstrate VM failover after a host crash and after a network failure",
@@ -38,7 +41,8 @@ func machinesCommand() *cobra.Command {
 			"  1. A host crashes, and the other hosts restart its VMs.\n" +
 			"  2. A host is disconnected from the other hosts. Its VMs keep running, but the host blocks their\n" +
 			"     traffic before the other hosts restart them.\n\n" +
-			"The VMs always use emulated CPUs, even if KVM is available.",
+			"By default, VMs wait 10 s for their host. The demo sets grace_period to 0s, which leaves the fence\n" +
+			"the least time. The VMs always use emulated CPUs, even if KVM is available.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return demo.VMs(c.Context(), c.OutOrStdout(), o, images)

@@ -34,10 +34,10 @@ var vmCauses = []cause{
 		},
 	},
 	{
-		name: "the host of a VM with a local disk crashes", alert: "RollcallMachinesLostData", options: withVMHosts,
+		name: "the host of a disposable VM crashes", alert: "RollcallMachinesLostData", options: withVMHosts,
 		adviser: "n01", shows: `mpi1.* n0[23] `,
 		apply: func(s site, _ *recording) {
-			home := s.createVMs(1, "--image", "empty.img", "--memory", "32M")[0].Host
+			home := s.createVMs(1, "--image", "empty.img", "--memory", "32M", "--wait-for-host", "1s")[0].Host
 			s.must(s.Kill(home))
 			s.awaitSample(`rollcall_machines_lost_data.* 1`)
 			s.must(s.Boot(home))

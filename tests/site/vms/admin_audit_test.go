@@ -1,7 +1,7 @@
 package vms
 
 import (
-	"encoding/json"
+	"cmp"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -17,11 +17,12 @@ import (
 
 // expectedVM is what the administrator believes about a VM.
 type expectedVM struct {
-	marker  string // marker identifies the VM's data. It is empty until the VM has run.
-	address string
-	serial  uint32 // serial is the recorded number of the disk with that marker.
-	stopped bool
-	mayLose bool // mayLose is set if the present step allows a start from the image.
+	marker    string // marker identifies the VM's data. It is empty until the VM has run.
+	address   string
+	serial    uint32 // serial is the recorded number of the disk with that marker.
+	stopped   bool
+	mayLose   bool // mayLose is set if the present step allows a start from the image.
+	abandoned bool // abandoned is set if the administrator has given the disk up in the present step.
 }
 
 // fate is what may have become of the data with a marker.
@@ -29,8 +30,8 @@ type fate int
 
 const (
 	mustExist fate = iota // The data must be in its VM, or be listed as retained.
-	mayExpire             // Its VM was removed, or has since run with other data.
-	deleted               // A command has deleted it, and has said so.
+	mayExpire             // As mustExist, unless the site has set retain_disks.
+	deleted               // rollcall vc disks delete has named its disk.
 	destroyed             // The administrator has destroyed its file system.
 )
 
@@ -52,7 +53,7 @@ const secondCopyTimeout = 15 * time.Second
 func (s *site) settle() {
 	s.Helper()
 	s.stepEnded = time.Now()
-	for deadline := time.Now().Add(settleTimeout); ; time.Sleep(200 * time.Millisecond) {
+	for deadline := time.Now().Add(settleTimeout); ; time.Sleep(300 * time.Millisecond) {
 		s.auditGuests()
 		problem := s.auditVMs()
 		if problem == "" {
@@ -66,7 +67,7 @@ func (s *site) settle() {
 		}
 	}
 	for _, vm := range s.vms {
-		vm.mayLose = false
+		vm.mayLose, vm.abandoned = false, false
 	}
 	s.auditGuests()
 	s.healthy = guestsBelow(s.root)
@@ -96,10 +97,26 @@ func (s *site) letGuestsEnd(n *cluster.Node) {
 	s.healthy = slices.DeleteFunc(s.healthy, func(g guestProcess) bool { return strings.HasPrefix(g.dir, n.Dir+"/") })
 }
 
+// letDisposableVMsLeave allows the VMs with a wait_for_host to start without the local disks that they have on a host.
+func (s *site) letDisposableVMsLeave(n *cluster.Node) {
+	files := filesByMarker(dataDir(n))
+	for name, vm := range s.vms {
+		if s.disposable[clusterOf(name)] && vm.marker != "" && files[vm.marker] != "" {
+			vm.mayLose = true
+			s.letGuestEnd(name)
+		}
+	}
+}
+
+// client returns a client for the first node. The audits poll, and a command for each poll would cost most of a run's
+// CPU time.
+func (s *site) client() *publish.Client { return s.lab.Nodes()[0].Client().Patient(waitTimeout) }
+
 // describe returns the cluster's description of its VMs, by name.
 func (s *site) describe() map[string]publish.VirtualMachine {
-	var d publish.VirtualDocument
-	s.must(json.Unmarshal([]byte(s.rollcall("vc", "list", "-o", "json", "-t", "30s")), &d))
+	s.Helper()
+	d, err := s.client().Virtual(labtest.Within(s.T, waitTimeout))
+	s.must(err)
 	vms := map[string]publish.VirtualMachine{}
 	for _, c := range d.Clusters {
 		for _, m := range c.Machines {
@@ -109,8 +126,10 @@ func (s *site) describe() map[string]publish.VirtualMachine {
 	return vms
 }
 
-func (s *site) retained() (d publish.DisksDocument) {
-	s.must(json.Unmarshal([]byte(s.rollcall("vc", "disks", "-o", "json")), &d))
+func (s *site) retained() *publish.DisksDocument {
+	s.Helper()
+	d, err := s.client().RetainedDisks(labtest.Within(s.T, waitTimeout))
+	s.must(err)
 	return d
 }
 
@@ -150,11 +169,9 @@ func (s *site) auditVMs() (problem string) {
 				problem = name + " has not been released"
 			}
 		case m.State == publish.MachineWaits && s.fates[vm.marker] == destroyed && s.explainsMissingDisk(&m):
-			s.rollcall("vc", "move", name)
-			vm.mayLose, problem = true, name+" still waits for a disk that was destroyed"
+			problem = name + " still waits for a disk that was destroyed: " + s.abandon(name)
 		case m.State == publish.MachineWaits && vm.marker == "" && strings.Contains(m.Why, "unknown disk") && s.unknownDiskOf(name) != nil:
-			s.rollcall("vc", "move", name)
-			vm.mayLose, problem = true, name+" still waits because of an unknown disk"
+			problem = name + " still waits because of an unknown disk: " + s.abandon(name)
 		case m.State != publish.MachineRuns || len(copies[name]) == 0 || copies[name][0] == "":
 			problem = fmt.Sprintf("%s does not run: %+v", name, m)
 		default:
@@ -166,11 +183,26 @@ func (s *site) auditVMs() (problem string) {
 	return problem
 }
 
+// abandon gives the disk of a waiting VM up, unless the present step has done so. It returns the command's output if
+// the command is refused, for example because the VM has started meanwhile.
+func (s *site) abandon(name string) (refusal string) {
+	vm := s.vms[name]
+	if vm.abandoned {
+		return ""
+	}
+	if out, err := s.try("vc", "disks", "abandon", name); err != nil {
+		return out
+	}
+	vm.mayLose, vm.abandoned = true, true
+	s.letGuestEnd(name)
+	return ""
+}
+
 // explainsMissingDisk reports whether a waiting VM says that its disk is missing. If the disk's host has been renamed,
 // no host can confirm that, so the VM must name the former host and the remedy.
 func (s *site) explainsMissingDisk(m *publish.VirtualMachine) bool {
 	if m.Host == "" && m.Disk != "" && !slices.Contains(s.names, m.Disk) {
-		return strings.Contains(m.Why, "for "+m.Disk) && strings.Contains(m.Why, "rollcall vc move")
+		return strings.Contains(m.Why, "for "+m.Disk) && strings.Contains(m.Why, "rollcall vc disks abandon")
 	}
 	return strings.Contains(m.Why, "is missing")
 }
@@ -180,6 +212,7 @@ func (s *site) auditRunning(vm *expectedVM, m *publish.VirtualMachine, marker st
 	s.Helper()
 	_, known := s.fates[marker]
 	address, _, _ := strings.Cut(m.Address, "/")
+	hasNothingToLose := s.disposable[clusterOf(m.Name)] && s.fates[vm.marker] == destroyed
 	switch {
 	case vm.address != "" && vm.address != address:
 		s.Fatalf("ADDRESS CHANGED: %s had %s, and has %s", m.Name, vm.address, address)
@@ -190,10 +223,10 @@ func (s *site) auditRunning(vm *expectedVM, m *publish.VirtualMachine, marker st
 		return ""
 	case known:
 		s.Fatalf("WRONG DATA: %s runs with %s instead of %q", m.Name, marker, vm.marker)
-	case vm.marker != "" && !vm.mayLose:
+	case vm.marker != "" && !vm.mayLose && !hasNothingToLose:
 		s.Fatalf("DATA LOST: %s has started from its image: %+v", m.Name, m)
 	case s.hasOldNodes:
-	case !vm.mayLose && s.unknownDiskOf(m.Name) != nil:
+	case vm.marker == "" && !vm.mayLose && s.unknownDiskOf(m.Name) != nil:
 		s.Fatalf("EMPTY NAMESAKE: %s has started from its image, although an unknown disk has its name", m.Name)
 	case m.NewestDisk == nil || m.NewestDisk.Serial <= vm.serial:
 		return "the disk of " + m.Name + " is not recorded"
@@ -262,9 +295,25 @@ func (s *site) auditDisks() (problem string) {
 			s.Fatalf("DISK DESTROYED: no file contains %s any more", marker)
 		case !accounted[marker]:
 			problem = fmt.Sprintf("UNLISTED: %s is neither in a VM nor listed as retained", path)
+		default:
+			problem = cmp.Or(s.auditImage(marker, path), problem)
 		}
 	}
 	return problem
+}
+
+// auditImage checks that the disk at path can still be read, which requires the image from which it was created.
+func (s *site) auditImage(marker, path string) (problem string) {
+	s.Helper()
+	version, err := imageVersionOf(path)
+	if err != nil {
+		return fmt.Sprintf("IMAGE LOST: the disk %q with %s cannot be read: %v", path, marker, err)
+	}
+	if first, isKnown := s.versions[marker]; isKnown && version != first {
+		s.Fatalf("IMAGE LOST: %s was created from version %s of its image, and now has version %s", path, first, version)
+	}
+	s.versions[marker] = version
+	return ""
 }
 
 // isGone searches for a marker several times, because a search misses a file that is being renamed.

@@ -32,7 +32,7 @@ func TestVMsOutlastDiskOfHead(t *testing.T) {
 	for name, shared := range map[string]bool{"local": false, "shared": true} {
 		t.Run(name, func(t *testing.T) {
 			s := startSite(t, siteOptions{hasHead: true, shared: shared, expires: true, random: rand.New(rand.NewPCG(1, 0))})
-			s.do("create", func() { s.create("db", 3, "--wait-for-host", "forever", "--ssh-key", s.sshKeyFile()) })
+			s.do("create", func() { s.create("db", 3, "--ssh-key", s.sshKeyFile()) })
 			s.do("stop", func() { s.stop("db3") })
 			s.do("rollback", s.rollBackHead)
 			before := s.virtualCluster("db").VirtualSpec
@@ -81,7 +81,7 @@ func (s *site) virtualCluster(name string) *publish.VirtualCluster {
 func (s *site) headSteps() []step {
 	on := func(work cluster.HeadStep) func() { return func() { s.keepGuestsDuring(work) } }
 	steps := []step{
-		{"reboot the head", on(cluster.Reboot)}, {"reboot the head", on(cluster.Reboot)},
+		{"reboot the head", on(cluster.Reboot)},
 		{"crash the head", on(cluster.Crash)}, {"crash all heads", s.crashAllHeads},
 		{"reinstall the head", s.reinstallHead}, {"reinstall the head", s.reinstallHead},
 		{"roll the head back", s.rollBackHead}, {"roll the head back", s.rollBackHead}, {"roll the head back", s.rollBackHead},
@@ -92,10 +92,10 @@ func (s *site) headSteps() []step {
 	return append(steps, step{"replace the head", on(cluster.Replace)})
 }
 
-// workOnHead keeps any head node off for a moment, or for longer than the grace period of local disks.
+// workOnHead keeps any head node off for a moment, or for longer than the grace period.
 func (s *site) workOnHead(step cluster.HeadStep) {
 	s.Helper()
-	head, off := pickFrom(s, s.lab.Heads()...), pickFrom(s, 0, siteGrace+2*time.Second)
+	head, off := pickFrom(s, s.lab.Heads()...), pickFrom(s, 0, s.longOutage())
 	s.Logf("    %s of %s, which is off for %v", step, head, off)
 	s.must(s.lab.WorkOnHead(labtest.Within(s.T, waitTimeout), step, head, func() { time.Sleep(off) }))
 	s.awaitView()
@@ -120,7 +120,7 @@ func (s *site) crashAllHeads() {
 	s.keepGuests(func() {
 		heads := s.lab.Nodes()[:len(s.lab.Heads())]
 		s.switchOff(heads...)
-		time.Sleep(siteGrace + 2*time.Second)
+		time.Sleep(s.longOutage())
 		s.boot(heads...)
 		s.awaitView()
 	})
@@ -131,7 +131,7 @@ func (s *site) reinstallHead() {
 	s.keepGuests(func() {
 		s.workOnHead(cluster.Reinstall)
 		if !s.threeHeads {
-			s.continueWithout(slices.Sorted(maps.Keys(s.waits))...)
+			s.continueWithout(slices.Sorted(maps.Keys(s.disposable))...)
 		}
 	})
 }

@@ -17,23 +17,25 @@ import (
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
 	"rollcall/tests/must"
+	"rollcall/view"
 )
 
-// siteGrace is the grace period of a site, and siteRetention its retain_disks if disks expire.
 const (
-	siteGrace     = 3 * time.Second
-	siteRetention = time.Second
+	productGrace  = 10 * time.Second // productGrace is the default of grace_period.
+	siteGrace     = 3 * time.Second  // siteGrace is the grace period of a site without defaultGrace.
+	siteRetention = time.Second      // siteRetention is the retain_disks of a site whose disks expire.
 )
 
 type siteOptions struct {
-	shared     bool // shared puts the disks on shared storage.
-	expires    bool // expires lets retained disks expire within a step.
-	hasHead    bool // hasHead makes the founder a head node, and gives each VM host a group of its own.
-	threeHeads bool // threeHeads adds two further head nodes. It requires hasHead.
-	threeHosts bool // threeHosts adds a third VM host.
-	realQEMU   bool
-	largeDisks bool // largeDisks leaves the hosts' directories on the lab's file system.
-	random     *rand.Rand
+	shared       bool // shared puts the disks on shared storage.
+	expires      bool // expires lets retained disks expire within a step.
+	defaultGrace bool // defaultGrace leaves grace_period unset.
+	hasHead      bool // hasHead makes the founder a head node, and gives each VM host a group of its own.
+	threeHeads   bool // threeHeads adds two further head nodes. It requires hasHead.
+	threeHosts   bool // threeHosts adds a third VM host.
+	realQEMU     bool
+	largeDisks   bool // largeDisks leaves the hosts' directories on the lab's file system.
+	random       *rand.Rand
 	// firstCommands is the directory of the release with which the site starts, or empty for this one.
 	firstCommands string
 }
@@ -47,10 +49,11 @@ type site struct {
 	names []string        // names holds the present names of hosts.
 
 	vms         map[string]*expectedVM
-	waits       map[string]bool // waits has an entry for each virtual cluster, which is true if it waits forever.
+	disposable  map[string]bool // disposable has an entry for each virtual cluster, which is true if its wait has a limit.
 	fates       map[string]fate
 	owners      map[string]*expectedVM // owners holds the latest VM of each marker.
-	hasOldNodes bool                   // hasOldNodes is set while a node may run release 0.6 or older.
+	versions    map[string]string      // versions holds the version of the image below each marker's disk.
+	hasOldNodes bool                   // hasOldNodes is set while a node may run an older release.
 	keepsGuests bool                   // keepsGuests makes the audits demand that the guests in healthy still run.
 	healthy     []guestProcess         // healthy holds the guests that no step has had a reason to end.
 	stepEnded   time.Time
@@ -59,12 +62,29 @@ type site struct {
 
 func dataDir(n *cluster.Node) string { return filepath.Join(n.Dir, "data") }
 
+func (s *site) grace() time.Duration {
+	if s.defaultGrace {
+		return productGrace
+	}
+	return siteGrace
+}
+
+// longOutage returns a time for which a host must be away so that its VMs may fail over.
+func (s *site) longOutage() time.Duration { return s.grace() + 2*time.Second }
+
+// newSite returns a site that has no lab yet.
+func newSite(o siteOptions) *site {
+	return &site{
+		siteOptions: o, hasOldNodes: o.firstCommands != "",
+		vms: map[string]*expectedVM{}, disposable: map[string]bool{},
+		versions: map[string]string{}, fates: map[string]fate{}, owners: map[string]*expectedVM{},
+	}
+}
+
 func startSite(t *testing.T, o siteOptions) *site {
 	t.Helper()
-	s := &site{
-		siteOptions: o, hasOldNodes: *released || o.firstCommands != "",
-		vms: map[string]*expectedVM{}, waits: map[string]bool{}, fates: map[string]fate{}, owners: map[string]*expectedVM{},
-	}
+	t.Parallel() // A site mostly waits.
+	s := newSite(o)
 	founders, hosts := 1, 2
 	if o.threeHeads {
 		founders = 3
@@ -77,7 +97,13 @@ func startSite(t *testing.T, o siteOptions) *site {
 	}
 	options := cluster.Options{
 		Daemon: cmp.Or(o.firstCommands, labtest.Dir()) + "/rollcalld", NoQuarantine: true,
-		Nodes: founders + hosts, VMHosts: s.names, Disks: o.shared, Extra: fmt.Sprintf("grace_period = %q", siteGrace),
+		Nodes: founders + hosts, VMHosts: s.names, Disks: o.shared,
+	}
+	if !o.realQEMU {
+		options.Programs = standInPrograms(t)
+	}
+	if !o.defaultGrace {
+		options.Extra = fmt.Sprintf("grace_period = %q", siteGrace)
 	}
 	if o.hasHead { // The lab's short found_wait would leave a rack too little time to return on a busy computer.
 		options.Heads, options.Groups, options.FoundWait = founders, 1+hosts, 4*time.Second
@@ -99,7 +125,7 @@ func startSite(t *testing.T, o siteOptions) *site {
 	return s
 }
 
-// prepareFiles creates the images and the hosts' file systems, and installs the stand-in for QEMU.
+// prepareFiles creates the images and the hosts' file systems.
 func (s *site) prepareFiles() {
 	for version, name := range []string{"a.img", "b.img"} {
 		s.must(os.WriteFile(filepath.Join(s.images, name), markerImage(version), 0o644))
@@ -112,19 +138,15 @@ func (s *site) prepareFiles() {
 		s.must(unix.Mount("tmpfs", dataDir(n), "tmpfs", 0, "size=48M,mode=755"))
 		s.Cleanup(func() { s.must(unix.Unmount(dataDir(n), unix.MNT_DETACH)) })
 	}
-	if !s.realQEMU {
-		useStandIn(s.T)
-	}
 }
 
-// useStandIn puts the stand-in for QEMU into PATH. A parallel test cannot do that, so its parent must.
-func useStandIn(t *testing.T) {
+// standInPrograms returns the value of Options.Programs that replaces QEMU with its stand-in.
+func standInPrograms(t *testing.T) string {
+	must.NeedSite(t)
 	must.Do(t, labtest.Compile())
 	dir, err := standInDir()
 	must.Do(t, err)
-	if path := os.Getenv("PATH"); !strings.HasPrefix(path, dir+":") {
-		t.Setenv("PATH", dir+":"+path)
-	}
+	return dir
 }
 
 func (s *site) editConfigs(edit func(n *cluster.Node, text string) string) {
@@ -150,12 +172,22 @@ func (s *site) setDirs(name string) {
 	})
 }
 
+// awaitView waits until each node has seen all nodes alive under their present names.
 func (s *site) awaitView() {
 	s.Helper()
 	founders := s.lab.Names()[:len(s.lab.Nodes())-len(s.hosts)]
-	all := strings.Join(slices.Concat(founders, s.names), ",")
+	all := slices.Sorted(slices.Values(slices.Concat(founders, s.names)))
 	for _, n := range s.lab.Nodes() {
-		s.rollcall("--socket", n.Socket(), "wait", all, "alive")
+		last := "no view"
+		for d, err := range n.Client().Patient(waitTimeout).Watch(labtest.Within(s.T, waitTimeout)) {
+			if err != nil {
+				s.Fatalf("wait until %s sees all nodes alive: %v; it has %s", n.Name, err, last)
+			}
+			if d.Valid && d.Counts[view.Alive] == len(all) && slices.Equal(cluster.Members(d), all) {
+				break
+			}
+			last = fmt.Sprintf("%v, valid: %v, %v", cluster.Members(d), d.Valid, d.Counts)
+		}
 	}
 }
 
@@ -177,6 +209,7 @@ func (s *site) switchOff(nodes ...*cluster.Node) {
 	var names []string
 	for _, n := range nodes {
 		s.letGuestsEnd(n)
+		s.letDisposableVMsLeave(n)
 		names = append(names, n.Name)
 	}
 	s.Logf("    %v lose power", names)

@@ -18,20 +18,17 @@ var (
 	adminSteps = flag.Int("steps", 8, "the number of random steps for each seed")
 	only       = flag.String("only", "", "choose only among the steps whose names match this `pattern`")
 	fullFor    = flag.Duration("full-for", 2*time.Second, "how long a full directory stays full")
-	released   = flag.Bool("released", false, "use nothing that release 0.6 lacks")
 )
 
-// TestRandomAdministrator applies random procedures of the manual to real daemons, and audits the disks after each.
-// No guest may restart unless its host was switched off or a command named it. The site has one head node or three,
-// unless it must do without the features of later releases. A seed mostly waits, so -parallel may exceed the CPUs.
+// TestRandomAdministrator applies random procedures of the manual to real daemons with the default settings for VMs,
+// and audits the disks after each. Each guest's data must stay readable until a command names its disk. A VM may run
+// without its data only after rollcall vc disks abandon, or if it has a wait_for_host and its host was away. No guest
+// may restart unless its host was away or a command named it. The site has one head node or three. A seed mostly waits,
+// so -parallel may exceed the CPUs.
 func TestRandomAdministrator(t *testing.T) {
 	must.NeedSite(t)
-	useStandIn(t)
 	for seed := *adminSeed; seed < *adminSeed+*adminSeeds; seed++ {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			t.Parallel()
-			administer(t, seed, false)
-		})
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { administer(t, seed, false) })
 	}
 }
 
@@ -44,12 +41,11 @@ func TestRandomAdministratorWithQEMU(t *testing.T) {
 
 func administer(t *testing.T, seed uint64, realQEMU bool) {
 	random := rand.New(rand.NewPCG(seed, 0))
-	shared := seed%2 == 0
 	s := startSite(t, siteOptions{
-		hasHead: !*released, threeHeads: !*released && seed%3 == 0, threeHosts: true,
-		shared: shared, realQEMU: realQEMU, expires: random.IntN(2) == 0, random: random,
+		hasHead: true, threeHeads: seed%3 == 0, threeHosts: true, defaultGrace: true,
+		shared: seed%2 == 0, realQEMU: realQEMU, random: random,
 	})
-	s.keepsGuests = !*released
+	s.keepsGuests = true
 	s.do("create", s.createAny)
 	steps := slices.DeleteFunc(s.steps(), func(s step) bool { return !regexp.MustCompile(*only).MatchString(s.name) })
 	for range *adminSteps {
@@ -80,7 +76,7 @@ func TestApplyKeepsOmittedKeysAndDisks(t *testing.T) {
 		}
 	})
 	s.do("restart", func() { s.restartVM("db1") })
-	if d := s.describe()["db1"].NewestDisk; d.Image != s.images+"/a.img" || d.Bytes != 1<<20 || len(d.Checksum) != 64 {
+	if d := s.describe()["db1"].NewestDisk; d.Bytes != 1<<20 || len(d.Checksum) != 64 {
 		t.Errorf("the disk of db1 is described as %+v", d)
 	}
 	s.do("remove", func() { s.applyCount("db", "name = \"db\"\n", 1) })
@@ -99,7 +95,7 @@ func TestLocalDisksSurviveProcedures(t *testing.T) {
 	s.do("start on a drained host", s.startOnDrainedHost)
 	s.do("new bridge", s.recreateBridge)
 	s.do("larger network", s.enlargeNetwork)
-	s.do("replaced image", s.replaceImage)
+	s.do("replaced image", s.replaceImages)
 	s.do("reinstall", s.reinstallHost)
 }
 

@@ -51,7 +51,7 @@ func TestDiskPersists(t *testing.T) {
 	h.awaitCluster("the boot loader's message is reported", "bare", func(c *publish.VirtualCluster) bool {
 		return c.Machines[0].State == publish.MachineFailed && strings.Contains(h.outputOf("bare1"), "no system here")
 	})
-	h.rollcall("vc", "delete", "bare")
+	h.discard("bare", 1)
 	c := h.awaitCluster("the VM has found its mark on the disk", "marks", hasViewOf(1))
 	if c.Machines[0].Starts != 2 {
 		t.Errorf("the VM was started %d times, want 2", c.Machines[0].Starts)
@@ -74,7 +74,7 @@ func TestDiskPersists(t *testing.T) {
 	h.rollcall("wait", h.name, "alive")
 	h.startVMD()
 	expectSameDisk("a power cut")
-	h.rollcall("vc", "delete", "marks")
+	h.discard("marks", 1)
 	h.awaitCleanup()
 }
 
@@ -111,6 +111,6 @@ func testFullDisk(t *testing.T, startVMD func(*host)) {
 	h.awaitCluster("the VM has resumed", "full", func(c *publish.VirtualCluster) bool {
 		return c.Machines[0].State == publish.MachineRuns && c.Machines[0].Starts == 1
 	})
-	h.rollcall("vc", "delete", "full")
+	h.discard("full", 1)
 	h.awaitCleanup()
 }

@@ -7,14 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
 // These tests check that a disk expires only after its VM has run with a newer one (V5).
 
 func TestRestoreThatNeverRanKeepsTheGoodDisk(t *testing.T) {
-	s := startWithDB1(t, siteOptions{}, "--wait-for-host", "forever")
+	s := startWithDB1(t, siteOptions{})
 	good := s.running("db1")
 	s.order("vc", "create", "old", "--image", "b.img", "--memory", "32M")
 	s.require("old1 is recorded", func() bool { return s.describe()["old1"].NewestDisk != nil })
@@ -22,6 +21,7 @@ func TestRestoreThatNeverRanKeepsTheGoodDisk(t *testing.T) {
 	s.apply("name = \"old\"\ncount = 0\n")
 	name := s.retainedName(old)
 	s.must(os.Remove(s.images + "/b.img"))
+	s.loseKeptImages()
 	if out, err := s.try("vc", "disks", "restore", name, "--to", "db1"); err == nil || !strings.Contains(out, "b.img is missing") {
 		t.Error("a restore is not refused although the disk's image is missing")
 	}
@@ -35,62 +35,20 @@ func TestRestoreThatNeverRanKeepsTheGoodDisk(t *testing.T) {
 	}
 }
 
-func TestRestoreUnderOldReleaseSurvivesUpgrade(t *testing.T) {
-	needPrevious(t)
-	s := startWithDB1(t, siteOptions{})
-	data := s.running("db1")
-	home, _ := s.homeAndOther()
-	s.install(*previous, home)
-	s.failOver()
-	_, _ = s.try("vc", "disks", "restore", s.retainedName(data))
-	s.require("db1 has its data", func() bool { return s.running("db1") == data })
-	s.install(labtest.Dir(), home)
-	s.retainFor("3s")
-	s.require("the upgraded host reports db1", func() bool { return s.db1().State == publish.MachineRuns })
-	s.show()
-	s.halt()
-	s.order("vc", "start", "db1")
-	if !within(10, func() bool { return s.running("db1") == data }) {
-		s.show()
-		t.Errorf("db1 refuses the disk with which it ran last; deleted: %v", within(15, func() bool { return s.pathOf(data) == "" }))
-	}
-}
-
-func TestDowngradeIgnoresRetainedSharedDisks(t *testing.T) {
-	needPrevious(t)
-	s := startWithDB1(t, siteOptions{shared: true})
-	data := s.running("db1")
-	s.must(s.lab.Kill(s.lab.Names()...))
-	for _, n := range s.lab.Nodes() {
-		s.empty(n.StateDir())
-		s.shell("rm -f %s/vmd/db1.*/description", dataDir(n)) // The disk of a VM that can be recovered stays in its place.
-	}
-	s.boot(s.lab.Nodes()...)
-	s.awaitView()
-	s.order("vc", "create", "test", "--image", "a.img", "--memory", "32M")
-	s.require("test1 runs", func() bool { return s.running("test1") != "" })
-	s.order("vc", "delete", "test")
-	s.require("the disk is in the directory retained", func() bool { return strings.Contains(s.pathOf(data), "/retained/") })
-	s.install(*previous, s.hosts[0])
-	if within(30, func() bool { return s.pathOf(data) == "" }) {
-		t.Error("a host of 0.6 has deleted a retained disk on shared storage")
-	}
-}
-
 func TestBackupWithItsLabelCanBePutBack(t *testing.T) {
-	s := startWithDB1(t, siteOptions{expires: true}, "--wait-for-host", "forever")
+	s := startWithDB1(t, siteOptions{expires: true})
 	data, backup := s.running("db1"), t.TempDir()
 	path := s.pathOf(data)
 	s.halt()
 	s.shell("mv %s* %s", path, backup)
 	s.order("vc", "start", "db1")
-	s.moveAfter("is missing")
+	s.decideAfter("is missing", "abandon")
 	s.require("the loss shows", func() bool { return s.db1().LostData })
 	s.halt()
 	s.shell("mv %s/* %s", backup, filepath.Dir(path))
 	s.order("vc", "start", "db1")
 	time.Sleep(3 * siteRetention)
-	s.moveAfter("is older than")
+	s.decideAfter("is older than", "accept")
 	if !within(10, func() bool { return s.running("db1") == data }) {
 		s.show()
 		t.Errorf("db1 refuses the disk that was put back; deleted: %v", s.pathOf(data) == "")
@@ -109,19 +67,20 @@ func TestOperatorsCopyOnSharedStorageStays(t *testing.T) {
 	}
 }
 
-func TestMoveWithoutAnyImageKeepsTheDisk(t *testing.T) {
-	s := startWithDB1(t, siteOptions{}, "--wait-for-host", "forever")
+func TestAbandonWithoutAnyImageKeepsTheDisk(t *testing.T) {
+	s := startWithDB1(t, siteOptions{})
 	data := s.running("db1")
 	s.halt()
 	s.must(os.Rename(s.images+"/a.img", s.images+"/away"))
+	s.loseKeptImages()
 	s.order("vc", "start", "db1")
-	s.moveAfter("is missing")
+	s.decideAfter("is missing", "abandon")
 	time.Sleep(4 * time.Second)
 	s.show()
 	s.must(os.Rename(s.images+"/away", s.images+"/a.img"))
 	s.require("db1 runs", func() bool { return s.running("db1") != "" })
 	if s.running("db1") != data {
-		t.Error("vc move could not start db1, and cost it its intact disk once the image was back")
+		t.Error("vc disks abandon could not start db1, and cost it its intact disk once the image was back")
 	}
 }
 
@@ -141,12 +100,9 @@ func TestMigrationsWithEditsAndRestores(t *testing.T) {
 	s.apply("name = \"db\"\nimage = \"b.img\"\ndisk = \"1G\"\n")
 	s.must(move())
 	check("db1 has moved after an edit")
-	s.shell("cd %s; mv a.img away; cp b.img a.img", s.images)
-	if move() == nil {
-		t.Error("db1 has moved onto a changed image")
-	}
-	s.shell("cd %s; mv away a.img", s.images)
-	check("db1 has stayed")
+	s.shell("cd %s; cp b.img a.img", s.images)
+	s.must(move())
+	check("db1 has moved after its image was replaced")
 	done := make(chan error)
 	_, other := s.homeAndOther()
 	go func() { _, err := s.try("vc", "move", "db1", other.Name); done <- err }()

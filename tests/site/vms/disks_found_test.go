@@ -43,6 +43,7 @@ func TestCloneNeverSuppliesAnOutdatedDisk(t *testing.T) {
 		"image": func(s *site, _ *cluster.Node) {
 			s.halt()
 			s.must(os.Rename(s.images+"/a.img", s.images+"/away"))
+			s.loseKeptImages()
 			s.order("vc", "start", "db1")
 			time.Sleep(5 * time.Second)
 			s.must(os.Rename(s.images+"/away", s.images+"/a.img"))
@@ -69,7 +70,7 @@ func TestCloneNeverSuppliesAnOutdatedDisk(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := startWithDB1(t, siteOptions{}, "--wait-for-host", "forever")
+			s := startWithDB1(t, siteOptions{})
 			home, isCurrent := s.cloneHost()
 			step(s, home)
 			s.require("db1 runs", func() bool { return s.db1().State == publish.MachineRuns })
@@ -82,7 +83,7 @@ func TestCloneNeverSuppliesAnOutdatedDisk(t *testing.T) {
 }
 
 func TestFormerDirSurvivesVolatileState(t *testing.T) {
-	s := startWithDB1(t, siteOptions{}, "--wait-for-host", "forever")
+	s := startWithDB1(t, siteOptions{})
 	data := s.running("db1")
 	home, _ := s.homeAndOther()
 	s.setDirs("new")
@@ -106,7 +107,7 @@ func TestNewDirWithoutStateNeverRunsTwice(t *testing.T) {
 	time.Sleep(3 * time.Second)
 	s.show()
 	s.rollcall("--socket", home.Socket(), "leave")
-	s.require("db1 starts elsewhere", func() bool { m := s.db1(); return m.Host != home.Name && m.State == publish.MachineRuns })
+	s.abandonHost(home)
 	s.rollcall("--socket", home.Socket(), "join")
 	s.awaitView()
 	if !within(20, func() bool { return len(guestsBelow(s.root)) == 1 }) {
@@ -128,7 +129,7 @@ func TestRunningVMOutranksLargerDiskInFormerDir(t *testing.T) {
 	t.Cleanup(func() { _ = unix.Unmount(former, unix.MNT_DETACH) })
 	s.must(s.lab.StartVMD(home.Name))
 	s.order("vc", "start", "db1")
-	s.moveAfter("is missing")
+	s.decideAfter("is missing", "abandon")
 	s.require("the loss shows", func() bool { return s.db1().LostData })
 	s.must(s.lab.StopVMD(home.Name))
 	s.must(unix.Unmount(former, unix.MNT_DETACH))
@@ -141,7 +142,7 @@ func TestRunningVMOutranksLargerDiskInFormerDir(t *testing.T) {
 	}
 	s.order("vc", "start", "db1")
 	s.rollcall("--socket", home.Socket(), "leave")
-	s.require("db1 starts elsewhere", func() bool { m := s.db1(); return m.Host != home.Name && m.State == publish.MachineRuns })
+	s.abandonHost(home)
 	s.rollcall("--socket", home.Socket(), "join")
 	s.awaitView()
 	if !within(15, func() bool { return len(guestsBelow(s.root)) == 1 }) {
@@ -186,7 +187,7 @@ func TestFailedRestoreLeavesTheVMItsDisk(t *testing.T) {
 func TestDisksSurviveNewClusterName(t *testing.T) {
 	for name, shared := range map[string]bool{"local": false, "shared": true} {
 		t.Run(name, func(t *testing.T) {
-			s := startWithDB1(t, siteOptions{shared: shared}, "--wait-for-host", "forever")
+			s := startWithDB1(t, siteOptions{shared: shared})
 			data := s.running("db1")
 			s.set("cluster", "renamed")
 			s.restartServices()
@@ -231,9 +232,7 @@ func TestVMWithoutDirectoryNeverRunsTwice(t *testing.T) {
 	time.Sleep(3 * time.Second)
 	s.require("db1 keeps running", func() bool { return len(guestsBelow(s.root)) == 1 })
 	s.rollcall("--socket", home.Socket(), "leave")
-	s.require("db1 waits for its disk", func() bool { return s.db1().State == publish.MachineWaits })
-	s.order("vc", "move", "db1") // The host has reported that it cannot run db1, so the wait has no limit.
-	s.require("db1 starts elsewhere", func() bool { m := s.db1(); return m.Host != home.Name && m.State == publish.MachineRuns })
+	s.abandonHost(home)
 	s.rollcall("--socket", home.Socket(), "join")
 	s.awaitView()
 	if !within(20, func() bool { return len(guestsBelow(s.root)) == 1 }) {

@@ -1,6 +1,7 @@
 package vms
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,14 +12,12 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
-	"rollcall/tests/lab/labtest"
-	"rollcall/view/publish"
 )
 
 // These tests check that a VM waits for its data, or else shows the loss (V6).
 
 func TestVMKeepsItsDiskWithoutFounders(t *testing.T) {
-	s := startWithDB1(t, siteOptions{})
+	s := startWithDB1(t, siteOptions{}, asDisposable...)
 	home, other := s.homeAndOther()
 	s.set("founders", home.Name)
 	s.restartServices()
@@ -48,20 +47,7 @@ func TestSecondLossDoesNotHideTheFirst(t *testing.T) {
 	_, _ = s.try("vc", "disks", "delete", s.retainedName(blank))
 	time.Sleep(time.Second)
 	if s.show(); !s.db1().LostData {
-		t.Error("deleting the blank interim disk has ended the warning, although the disk with the data still expires")
-	}
-}
-
-func TestLossOnOldHostShowsAfterUpgrade(t *testing.T) {
-	needPrevious(t)
-	s := startWithDB1(t, siteOptions{})
-	_, other := s.homeAndOther()
-	s.install(*previous, other)
-	s.failOver()
-	s.install(labtest.Dir(), other)
-	if !within(10, func() bool { return s.db1().LostData }) {
-		s.show()
-		t.Error("db1 has left its recorded disk behind, and never shows that")
+		t.Error("deleting the blank interim disk has ended the warning, although db1 still lacks its data")
 	}
 }
 
@@ -164,21 +150,22 @@ func (s *site) followCheck(n *cluster.Node, pattern string) string {
 	return runOn(s.T, s.lab, n.Name, match[1])
 }
 
-func TestChangedBaseOfImageIsNoticed(t *testing.T) {
+func TestChangedBaseOfImageHarmsNoDisk(t *testing.T) {
 	s := startSite(t, siteOptions{realQEMU: true})
 	s.shell("cd %s; qemu-img create -q -f qcow2 -b a.img -F raw site.qcow2; chmod 644 site.qcow2", s.images)
 	s.order("vc", "create", "db", "--image", "site.qcow2", "--memory", "32M")
 	s.require("db1 runs", func() bool { return s.running("db1") != "" && s.db1().NewestDisk != nil })
+	data := s.running("db1")
 	s.halt()
-	s.must(os.WriteFile(s.images+"/a.img", markerImage(7), 0o644))
+	s.shell("qemu-img convert %s %s/before", s.pathOf(data), s.root)
+	s.must(os.WriteFile(s.images+"/a.img", bytes.Repeat([]byte{1}, 1<<20), 0o644))
+	s.shell("qemu-img compare %s %s/before", s.pathOf(data), s.root)
 	s.order("vc", "start", "db1")
-	if within(8, func() bool { return s.db1().State == publish.MachineRuns }) {
-		t.Error("db1 runs although the backing file of its image has changed")
-	}
+	s.require("db1 has its data", func() bool { return s.running("db1") == data })
 }
 
 func TestRecordedChecksumProtectsADiskThatWasPutBack(t *testing.T) {
-	s := startWithDB1(t, siteOptions{}, "--wait-for-host", "forever")
+	s := startWithDB1(t, siteOptions{})
 	before, path, backup := s.db1().NewestDisk.Checksum, s.pathOf(s.running("db1")), t.TempDir()
 	home, _ := s.homeAndOther()
 	s.must(s.lab.Kill(home.Name))
@@ -194,23 +181,6 @@ func TestRecordedChecksumProtectsADiskThatWasPutBack(t *testing.T) {
 	s.require("db1 waits", func() bool { return strings.Contains(s.db1().Why, "has changed") })
 	if now := s.db1().NewestDisk.Checksum; now != before {
 		t.Errorf("the recorded checksum %.8s is now %.8s", before, now)
-	}
-}
-
-func TestLabelOfEarlierDiskIsNotInherited(t *testing.T) {
-	needPrevious(t)
-	s := startWithDB1(t, siteOptions{})
-	s.install(*previous, s.lab.Nodes()...)
-	s.apply("name = \"db\"\nimage = \"b.img\"\n")
-	s.failOver()
-	data := s.failOver()
-	s.must(os.Remove(s.images + "/a.img")) // No VM uses it now.
-	s.install(labtest.Dir(), s.lab.Nodes()...)
-	s.halt()
-	s.order("vc", "start", "db1")
-	if !within(10, func() bool { return s.running("db1") == data }) {
-		s.show()
-		t.Error("db1 waits for an image that its disk does not use")
 	}
 }
 

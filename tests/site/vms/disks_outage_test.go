@@ -24,7 +24,7 @@ func TestPowerFailureOfAllHostsCostsNoDisk(t *testing.T) {
 		s.boot(other)
 		s.rollcall("wait", other.Name, "alive")
 		time.Sleep(3*s.lab.Options().FoundWait + siteGrace)
-		if m := s.db1(); m.Host != "" || m.WaitsFor != publish.WaitBoot {
+		if m := s.db1(); m.Host != "" || m.WaitsFor != publish.WaitHost {
 			t.Fatalf("db1 does not wait for its host: %+v", m)
 		}
 		s.boot(home)
@@ -43,7 +43,7 @@ func TestStartWaitsForHostOfDisk(t *testing.T) {
 			t.Errorf("vc start does not mention the wait: %v: %s", err, out)
 		}
 		observeWait()
-		if m := s.db1(); m.Host != "" || m.WaitsFor != publish.WaitStopped {
+		if m := s.db1(); m.Host != "" || m.WaitsFor != publish.WaitHost {
 			t.Fatalf("db1 does not wait for its host: %+v", m)
 		}
 		s.boot(home)
@@ -60,7 +60,7 @@ func TestOlderSharedDiskDoesNotBoot(t *testing.T) {
 	s.halt()
 	s.shell("cp -a %s/* %s", replica, filepath.Dir(path))
 	s.start("db1")
-	s.moveAfter("is older than")
+	s.decideAfter("is older than", "accept")
 	s.require("db1 runs and shows the loss", func() bool { return s.running("db1") != "" && s.db1().LostData })
 }
 
@@ -70,6 +70,7 @@ func TestVMLeavesHostWithAnotherImage(t *testing.T) {
 	s.do("another image", func() {
 		s.halt()
 		s.must(os.WriteFile(s.images+"/a.img", markerImage(7), 0o644))
+		s.loseKeptImages()
 		s.start("db1")
 		s.require("db1 tries the other host", func() bool { m := s.db1(); return m.Host != "" && m.Host != home.Name })
 		s.must(os.WriteFile(s.images+"/a.img", markerImage(0), 0o644)) // The hosts of a lab share their images.
@@ -77,7 +78,7 @@ func TestVMLeavesHostWithAnotherImage(t *testing.T) {
 }
 
 func TestLateMountOfDirIsFollowed(t *testing.T) {
-	s := startWithDB1(t, siteOptions{}, "--wait-for-host", "forever")
+	s := startWithDB1(t, siteOptions{})
 	home, _ := s.homeAndOther()
 	s.do("create", func() { s.create("web", 1, "--hosts", home.Name) })
 	s.do("stop", func() { s.stop("web1") })

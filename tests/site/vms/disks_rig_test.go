@@ -81,12 +81,29 @@ func (s *site) halt() {
 	s.require("db1 is released", func() bool { return s.db1().Host == "" })
 }
 
-// moveAfter waits until db1 waits for the given reason, and then allows it to start without its newest disk.
-func (s *site) moveAfter(why string) {
+// decideAfter waits until db1 waits for the given reason, and then runs rollcall vc disks with the verb.
+func (s *site) decideAfter(why, verb string) {
 	s.require("db1 waits because "+why, func() bool { return strings.Contains(s.db1().Why, why) })
 	time.Sleep(2 * time.Second) // The cluster records the reason meanwhile.
-	s.order("vc", "move", "db1")
+	s.order("vc", "disks", verb, "db1")
 }
+
+// abandonHost lets db1 start elsewhere after it has lost the host home, and waits until it runs.
+func (s *site) abandonHost(home *cluster.Node) {
+	s.Helper()
+	isFree := s.shared
+	s.require("db1 starts elsewhere", func() bool {
+		m := s.db1()
+		if m.Host == "" && !isFree {
+			_, err := s.try("vc", "disks", "abandon", "db1")
+			isFree = err == nil
+		}
+		return m.Host != s.names[slices.Index(s.hosts, home)] && m.State == publish.MachineRuns && m.Disk == ""
+	})
+}
+
+// loseKeptImages deletes the hosts' copies of the images, so that the disks depend on the image directory.
+func (s *site) loseKeptImages() { s.shell("find %s -name kept-images -prune -exec rm -r {} +", s.root) }
 
 func (s *site) pathOf(marker string) string { return filesByMarker(s.root)[marker] }
 
@@ -109,11 +126,12 @@ func (s *site) shell(format string, args ...any) {
 	}
 }
 
-// failOver crashes the host of db1 until db1 runs from its image, boots that host, and returns the new marker.
+// failOver crashes the host of db1 until db1 runs elsewhere, boots that host, and returns the marker.
 func (s *site) failOver() (marker string) {
 	home, _ := s.homeAndOther()
 	s.must(s.lab.Kill(home.Name))
-	s.require("db1 runs elsewhere", func() bool { marker = s.running("db1"); return marker != "" && s.db1().Disk == "" })
+	s.abandonHost(home)
+	s.require("db1 has marked its disk", func() bool { marker = s.running("db1"); return marker != "" })
 	time.Sleep(2 * time.Second)
 	s.boot(home)
 	s.awaitView()

@@ -55,12 +55,11 @@ func TestWaitingVMKeepsDiskWhileItsHostReboots(t *testing.T) {
 		s.must(os.Rename(path, path+".away"))
 		s.start("db1")
 		s.require("db1 misses its disk", func() bool { return strings.Contains(s.db1().Why, "is missing") })
-		s.outlastReturnTime() // The reboot then counts as a failure of this host alone.
 		s.switchOff(home)
 		if within(int(3*siteGrace/time.Second), func() bool { return s.running("db1") != "" }) {
 			s.Fatalf("db1 was not running, and has left its disk: %+v", s.db1())
 		}
-		if m := s.db1(); m.WaitsFor != publish.WaitStopped {
+		if m := s.db1(); m.WaitsFor != publish.WaitHost {
 			s.Errorf("db1 does not say why it waits: %+v", m)
 		}
 		s.must(os.Rename(path+".away", path))

@@ -29,7 +29,7 @@ const countBoot = "\x31\xc0\x8e\xd8\x8e\xc0" + // xor ax,ax; mov ds,ax; mov es,a
 	"\xeb\x0a\x90" + // jmp past the text; nop
 	"boot 0\r\n\x00"
 
-// TestLocalDiskSurvivesOutages follows one VM with a local disk through a short outage of its host, a long outage under
+// TestLocalDiskSurvivesOutages follows a disposable VM through a short outage of its host, a long outage under
 // announced maintenance, a restart elsewhere, and the restore and expiry of retained disks. The cluster has several
 // groups, because a host then rejoins one epoch before it gets its VMs back.
 func TestLocalDiskSurvivesOutages(t *testing.T) {
@@ -44,7 +44,7 @@ func TestLocalDiskSurvivesOutages(t *testing.T) {
 	h.must(os.WriteFile(h.images+"/counter.img", image, 0o644))
 	h.startVMD(home, other)
 	h.rollcall("vc", "drain", other)
-	h.rollcall("vc", "create", "db", "--image", "counter.img", "--memory", "64M")
+	h.rollcall("vc", "create", "db", "--image", "counter.img", "--memory", "64M", "--wait-for-host", "1s")
 	h.rollcall("vc", "undrain", other)
 	h.awaitBoot("the first start", home, 1)
 	h.rollcall("vc", "stop", "db")
@@ -93,8 +93,9 @@ func TestLocalDiskSurvivesOutages(t *testing.T) {
 	h.rollcall("vc", "drain", other)
 	h.rollcall("vc", "start", "db")
 	h.awaitWait(publish.WaitUnavailable)
-	h.rollcall("vc", "move", "db")
+	h.rollcall("vc", "disks", "abandon", "db")
 	h.awaitRetained(other)
+	h.rollcall("vc", "disks", "dismiss", "db")
 	h.rollcall("expect", "outage", other, "--for", "1h", "--reason", "switch upgrade")
 	h.restartVMDWith(other, `retain_disks = "1s"`)
 	h.awaitRetained(other)

@@ -200,9 +200,7 @@ func TestLibvirt(t *testing.T) {
 	if l.awaitCluster("it has shut down", "polite", isReleased); !l.hasShutDown() {
 		t.Error("the guest was powered off")
 	}
-	l.rollcall("vc", "stop", "deaf", "--shutdown", "0")
-	l.awaitCluster("it is off", "deaf", isReleased)
-	l.rollcall("vc", "delete", "polite,deaf")
+	l.discard("polite,deaf", 2)
 	l.awaitCleanup()
 	if left := l.virsh("list", "--all", "--name"); strings.TrimSpace(left) != "" {
 		t.Errorf("libvirt still has %s", left)

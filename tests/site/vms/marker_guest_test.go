@@ -2,19 +2,13 @@ package vms
 
 import (
 	"bytes"
-	"encoding/json"
-	"fmt"
-	"io"
-	"math/rand/v2"
-	"net"
+	"encoding/binary"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-
-	"golang.org/x/sys/unix"
 )
 
 // A marker is a random word that a guest writes into its disk when it finds none there. It therefore identifies the
@@ -22,8 +16,8 @@ import (
 
 var markerPattern = regexp.MustCompile(`MARK([A-P]{8})`)
 
-// markerGuest is a boot sector that writes a marker to the second sector, unless that has one. It obeys the power
-// button.
+// markerGuest is a boot sector that writes a marker to the second sector, unless that has one. It powers off when
+// its power button is pressed.
 const markerGuest = "\x31\xc0\x8e\xd8\x8e\xc0\xfc" + // xor ax,ax; mov ds,ax; mov es,ax; cld
 	"\xb8\x01\x02\xb9\x02\x00\x30\xf6\xbb\x00\x7e\xcd\x13" + // int 0x13: read sector 2 to 0x7e00
 	"\x80\x3f\x00\x75\x29" + // cmp byte [bx],0; jne idle
@@ -35,12 +29,15 @@ const markerGuest = "\x31\xc0\x8e\xd8\x8e\xc0\xfc" + // xor ax,ax; mov ds,ax; mo
 	"\x5a\xb8\x01\x03\xb9\x02\x00\xcd\x13" + // pop dx; int 0x13: write the sector
 	obeyPowerButton // idle
 
+// versionOffset is the position of the version in a markerImage.
+const versionOffset = 4096
+
 // markerImage returns an image with markerGuest. Images with different versions have different contents.
 func markerImage(version int) []byte {
 	image := make([]byte, 1<<20)
 	copy(image, markerGuest)
 	copy(image[510:], "\x55\xaa")
-	copy(image[4096:], strconv.Itoa(version))
+	copy(image[versionOffset:], strconv.Itoa(version))
 	return image
 }
 
@@ -53,13 +50,50 @@ func markerIn(path string) string {
 	return ""
 }
 
+// backingFileOf returns the path of the image that the header of a qcow2 file names.
+func backingFileOf(disk string) (string, error) {
+	f, err := os.Open(disk)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	var header struct {
+		Magic, Version uint32
+		NameOffset     int64
+		NameBytes      uint32
+	}
+	if err := binary.Read(f, binary.BigEndian, &header); err != nil {
+		return "", err
+	}
+	name := make([]byte, header.NameBytes)
+	_, err = f.ReadAt(name, header.NameOffset)
+	return string(name), err
+}
+
+// imageVersionOf returns the version of the markerImage with which qemu-img would read a disk.
+func imageVersionOf(disk string) (string, error) {
+	path, err := backingFileOf(disk)
+	if err != nil {
+		return "", err
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	version := make([]byte, 8)
+	_, err = f.ReadAt(version, versionOffset)
+	return string(bytes.TrimRight(version, "\x00")), err
+}
+
 // guestProcess is a running copy of a VM.
 type guestProcess struct{ name, marker, pid, dir string }
 
 // guestsBelow returns the processes of the VMs whose directories are below root.
 func guestsBelow(root string) (guests []guestProcess) {
-	processes, _ := filepath.Glob("/proc/[0-9]*")
-	for _, p := range processes {
+	processes, _ := os.ReadDir("/proc")
+	for _, entry := range processes {
+		p := "/proc/" + entry.Name()
 		dir, _ := os.Readlink(p + "/cwd")
 		if !strings.HasPrefix(dir, root+"/") {
 			continue
@@ -70,7 +104,7 @@ func guestsBelow(root string) (guests []guestProcess) {
 		if at < 0 || args[at+1] == "try" {
 			continue
 		}
-		g := guestProcess{name: args[at+1], pid: filepath.Base(p), dir: dir}
+		g := guestProcess{name: args[at+1], pid: entry.Name(), dir: dir}
 		files, _ := filepath.Glob(p + "/fd/*")
 		for _, fd := range files {
 			if path, _ := os.Readlink(fd); strings.Contains(path, ".qcow2") {
@@ -80,77 +114,4 @@ func guestsBelow(root string) (guests []guestProcess) {
 		guests = append(guests, g)
 	}
 	return guests
-}
-
-// standInName is the name under which the test binary acts as QEMU with markerGuest, at a fraction of the CPU time.
-const standInName = "qemu-system-x86_64"
-
-// runStandIn locks and marks the disk, and then answers on the monitor socket. It cannot migrate.
-func runStandIn(args []string) error {
-	for _, arg := range args {
-		var drive struct {
-			Driver string
-			File   struct{ Filename string }
-		}
-		if json.Unmarshal([]byte(arg), &drive) == nil && drive.Driver == "qcow2" {
-			if err := lockAndMark(drive.File.Filename); err != nil {
-				return err
-			}
-		}
-	}
-	const monitorFD = 3
-	monitor, err := net.FileListener(os.NewFile(monitorFD, "monitor"))
-	for err == nil {
-		var conn net.Conn
-		if conn, err = monitor.Accept(); err == nil {
-			serveMonitor(conn)
-		}
-	}
-	return err
-}
-
-// lockAndMark leaves the disk open and locked.
-func lockAndMark(path string) error {
-	fd, err := unix.Open(path, unix.O_RDWR|unix.O_APPEND, 0)
-	if err != nil {
-		return err
-	}
-	if unix.FcntlFlock(uintptr(fd), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK, Start: 101, Len: 1}) != nil {
-		return fmt.Errorf(`%s: Failed to get "write" lock`, path)
-	}
-	if markerIn(path) == "" {
-		_, err = unix.Write(fd, bytes.Map(func(r rune) rune {
-			if r == '?' {
-				return 'A' + rand.Int32N(16)
-			}
-			return r
-		}, []byte("MARK????????")))
-	}
-	return err
-}
-
-func serveMonitor(conn io.ReadWriteCloser) {
-	defer conn.Close()
-	type object = map[string]any
-	answers := object{
-		"qmp_capabilities": object{}, "set-action": object{}, "system_powerdown": object{},
-		"query-status": object{"status": "running", "running": true}, "ringbuf-read": "",
-	}
-	for in, out := json.NewDecoder(conn), json.NewEncoder(conn); ; {
-		var command struct {
-			Execute string
-			ID      uint64
-		}
-		if in.Decode(&command) != nil {
-			return
-		}
-		answer := object{"id": command.ID, "error": object{"desc": "the stand-in lacks this command"}}
-		if result, known := answers[command.Execute]; known {
-			answer = object{"id": command.ID, "return": result}
-		}
-		_ = out.Encode(answer) // The next read notices a closed connection.
-		if command.Execute == "system_powerdown" {
-			os.Exit(0)
-		}
-	}
 }

@@ -92,10 +92,7 @@ func (l *migrationLab) apply(lines string) {
 	l.rollcall("vc", "apply", path)
 }
 
-func (l *migrationLab) consoleLog() string {
-	output, _ := l.run(labtest.Command("rollcall"), "vc", "console", "db1", "--log")
-	return strings.TrimSpace(output)
-}
+func (l *migrationLab) consoleLog() string { return strings.TrimSpace(l.outputOf("db1")) }
 
 func (l *migrationLab) vm() *publish.VirtualMachine {
 	return l.await("it is shown", func(*publish.VirtualMachine) bool { return true })

@@ -74,7 +74,7 @@ func TestMigrationAndFailover(t *testing.T) {
 	if restarted := c.Machines[0].Anew != ""; restarted && (!errors.As(err, &exit) || exit.ExitCode() != 5) || !restarted && err != nil {
 		t.Errorf("vc move ended with %v, and the reason for the VM's last restart is %q", err, c.Machines[0].Anew)
 	}
-	h.rollcall("vc", "delete", "marks")
+	h.discard("marks", 1)
 	h.poll("the shared disk is deleted", func() string {
 		left, err := filepath.Glob(filepath.Join(filepath.Dir(h.images), "disks", "*", "*.qcow2*"))
 		h.must(err)

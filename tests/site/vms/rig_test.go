@@ -71,14 +71,17 @@ func startHost(t *testing.T) *host {
 // startLab starts a lab with the given options, waits for its daemons, and returns its first node.
 func startLab(t *testing.T, o cluster.Options) *host {
 	t.Helper()
-	h := startLabWithoutImages(t, o)
+	h := buildLab(t, o)
+	labtest.Start(t, h.lab)
 	h.must(kernel(t).Node(t.Context(), h.images, service))
 	return h
 }
 
-// startLabWithoutImages is like startLab, but provides no kernel and no initramfs for VMs.
+// startLabWithoutImages is like startLab, but provides no kernel and no initramfs for VMs. Its guests take little CPU
+// time, so the test runs in parallel with others.
 func startLabWithoutImages(t *testing.T, o cluster.Options) *host {
 	t.Helper()
+	t.Parallel()
 	h := buildLab(t, o)
 	labtest.Start(t, h.lab)
 	return h
@@ -253,6 +256,25 @@ func (h *host) awaitCluster(what, name string, cond func(*publish.VirtualCluster
 func (h *host) poll(what string, check func() string) {
 	h.Helper()
 	labtest.Poll(h, waitTimeout, what+" (seen from "+h.name+")", check)
+}
+
+// discard powers the VMs of virtual clusters off and deletes them. It then deletes the given number of retained disks.
+func (h *host) discard(names string, disks int) {
+	h.Helper()
+	h.rollcall("vc", "stop", names, "--shutdown", "0")
+	for name := range strings.SplitSeq(names, ",") {
+		h.awaitCluster("it is off", name, isReleased)
+	}
+	h.rollcall("vc", "delete", names)
+	h.poll("the disks are retained and deleted", func() string {
+		d, err := h.lab.Nodes()[0].Client().RetainedDisks(h.Context())
+		h.must(err)
+		for _, disk := range d.Disks {
+			h.rollcall("vc", "disks", "delete", disk.Name)
+			disks--
+		}
+		return onlyIf(disks != 0, fmt.Sprint(disks, " disks are missing"))
+	})
 }
 
 // awaitCleanup waits until this host has no VM directories and no tap devices.

@@ -141,8 +141,11 @@ func TestEndShutsGuestsDown(t *testing.T) {
 
 func TestStoppingHostShutsGuestsDown(t *testing.T) {
 	dir := t.TempDir()
-	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	h := startPoliteHost(t)
+	h := startLabWithoutImages(t, cluster.Options{Nodes: 1, VMHosts: []string{"n01"}, Programs: dir})
+	h.startVMD()
+	h.createShutdownGuests()
+	h.rollcall("vc", "stop", "deaf", "--shutdown", "0")
+	h.awaitCluster("it is off", "deaf", isReleased)
 	for _, state := range []string{"running", "stopping"} {
 		h.must(os.WriteFile(dir+"/systemctl", []byte("#!/bin/sh\necho "+state+"\n"), 0o755))
 		h.awaitVMD()

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 
 	"rollcall/tests/lab/labtest"
@@ -13,6 +12,60 @@ import (
 )
 
 var previous = flag.String("previous", "", "the `directory` with the commands of the release for the tests of upgrades")
+
+// TestUpgradeMakesDefaultsSafe lets the older release create running, stopped and retained disks with its defaults, and
+// upgrades one node after another. No guest may restart, and all disks must be safe without any command.
+func TestUpgradeMakesDefaultsSafe(t *testing.T) {
+	needPrevious(t)
+	for name, shared := range map[string]bool{"local": false, "shared": true} {
+		t.Run(name, func(t *testing.T) {
+			s := startSite(t, siteOptions{
+				hasHead: true, defaultGrace: true, shared: shared, realQEMU: true, firstCommands: *previous, random: rand.New(rand.NewPCG(1, 0)),
+			})
+			s.keepsGuests = true
+			s.do("create", func() { s.create("db", 3); s.create("old", 1) })
+			removed := s.vms["old1"].marker
+			s.do("stop and remove", func() { s.stop("db3"); s.applyCount("old", "name = 'old'\n", 0) })
+			s.require("the older release lets a disk expire", func() bool { return len(s.expiringDisks()) == 1 })
+			for _, n := range s.lab.Nodes() {
+				s.do("upgrade "+n.Name, func() { s.install(labtest.Dir(), n) })
+			}
+			s.hasOldNodes = false
+			if expiring := s.expiringDisks(); expiring != nil {
+				t.Errorf("%v still expire", expiring)
+			}
+
+			home, _ := s.homeAndOther()
+			s.outlastReturnTime()
+			s.do("a short outage", func() { s.cutBriefly(home) })
+			s.do("a reboot", func() { s.service(home, home.Name, false, 2*s.longOutage()) })
+			s.do("new images", s.replaceImagesOfOldGuests)
+			s.do("scale", func() { s.order("vc", "scale", "db", "2"); s.resize("db", 2, mustExist) })
+			s.do("restore", func() { s.restore(&publish.RetainedDisk{Name: s.retainedName(removed)}, removed, false) })
+		})
+	}
+}
+
+// replaceImagesOfOldGuests replaces the images, and restarts all VMs. It audits nothing in between, because a disk that
+// an older release has started names its kept image only after the next start.
+func (s *site) replaceImagesOfOldGuests() {
+	s.writeImages(false)
+	for name := range s.vms {
+		s.stop(name)
+	}
+	s.require("all VMs are off", func() bool { return guestsBelow(s.root) == nil })
+	s.startAll()
+}
+
+// expiringDisks returns the names of the retained disks that have a time of expiry.
+func (s *site) expiringDisks() (names []string) {
+	for _, d := range s.retained().Disks {
+		if !d.Expires.IsZero() {
+			names = append(names, d.Name)
+		}
+	}
+	return names
+}
 
 // TestUpgradeKeepsDisks rolls a site from an older release to this one, back, and forward again.
 func TestUpgradeKeepsDisks(t *testing.T) {
@@ -25,7 +78,7 @@ func TestUpgradeKeepsDisks(t *testing.T) {
 			s.do("stop", func() { s.stop("db3") })
 			s.rollTo(labtest.Dir())
 			s.do("rename", func() { s.renameHosts("new1", "new2") })
-			s.do("delete a VM that has not run since the upgrade", func() { s.order("vc", "scale", "db", "2"); s.resize("db", 2, deleted) })
+			s.do("delete a VM that has not run since the upgrade", func() { s.order("vc", "scale", "db", "2"); s.resize("db", 2, mayExpire) })
 			s.do("add an SSH key", func() { s.apply(fmt.Sprintf("name = 'db'\nssh_key = %q\n", s.sshKeyFile())) })
 			s.rollTo(*previous)
 			s.do("power failure", func() { s.failPower(false) })
@@ -34,41 +87,10 @@ func TestUpgradeKeepsDisks(t *testing.T) {
 			if got := s.virtualCluster("db").SSHKeys; got != sshKey {
 				t.Errorf("after the rollback and the second upgrade, the SSH keys are %q, want %q", got, sshKey)
 			}
-			s.do("replaced image", s.replaceImage)
+			s.do("new images", s.replaceImagesOfOldGuests)
 			s.do("delete", func() { s.delete("web") })
 		})
 	}
-}
-
-// TestUpgradeWithRebootKeepsUnlabeledDisk lets a VM fail over to a host of an older release, which gives it a disk
-// without a label. After that host's upgrade with a reboot, the VM must wait, and then continue with that disk.
-func TestUpgradeWithRebootKeepsUnlabeledDisk(t *testing.T) {
-	needPrevious(t)
-	s := startSite(t, siteOptions{expires: true})
-	s.do("create", func() { s.create("db", 1) })
-	at := slices.Index(s.names, s.describe()["db1"].Host)
-	first, second := s.hosts[at], s.hosts[1-at]
-	rebootWith := func(dir string) {
-		s.order("expect", "outage", second.Name, "--for", "1h", "--reason", "install")
-		s.must(s.lab.Kill(second.Name))
-		second.SetBinary(dir + "/rollcalld")
-		s.boot(second)
-		s.awaitView()
-		s.order("expect", "clear", "--outage", second.Name)
-	}
-	rebootWith(*previous)
-	s.do("fail over", func() {
-		s.hasOldNodes, s.vms["db1"].mayLose = true, true
-		s.must(s.lab.Kill(first.Name))
-		s.awaitCluster("db1 has left its disk", "db", func(c *publish.VirtualCluster) bool {
-			return c.Machines[0].Host == second.Name && c.Machines[0].Disk == ""
-		})
-		s.boot(first)
-		s.awaitView()
-	})
-	rebootWith(labtest.Dir())
-	s.awaitCluster("db1 waits", "db", func(c *publish.VirtualCluster) bool { return strings.Contains(c.Machines[0].Why, "has no label") })
-	s.do("accept the disk", func() { s.order("vc", "move", "db1") })
 }
 
 // TestOlderRootCreatesNoVMWithoutItsSSHKey sends commands through an upgraded host to a root that knows no SSH keys.
@@ -87,17 +109,9 @@ func TestOlderRootCreatesNoVMWithoutItsSSHKey(t *testing.T) {
 func (s *site) rollTo(dir string) {
 	s.hasOldNodes = true
 	for _, n := range s.lab.Nodes() {
-		s.do("install "+dir+" on "+n.Name, func() {
-			n.SetBinary(dir + "/rollcalld")
-			s.must(s.lab.Restart(n.Name))
-			if s.must(s.lab.WaitForAPI(s.Context(), n.Name)); n.Name != s.name {
-				s.must(s.lab.StopVMD(n.Name))
-				s.must(s.lab.StartVMD(n.Name))
-			}
-			s.awaitView()
-		})
+		s.do("install "+dir+" on "+n.Name, func() { s.install(dir, n) })
 		s.do("restart", func() { s.restartVM("db1") })
-		s.do("migrate", s.migrateAny)
+		s.do("migrate", s.migrateDB1)
 	}
 	if s.hasOldNodes = dir != labtest.Dir(); !s.hasOldNodes {
 		s.poll("all disks are recorded", func() string {
@@ -108,5 +122,11 @@ func (s *site) rollTo(dir string) {
 			}
 			return ""
 		})
+	}
+}
+
+func (s *site) migrateDB1() {
+	if _, other := s.homeAndOther(); s.shared {
+		s.migrate("vc", "move", "db1", s.names[slices.Index(s.hosts, other)])
 	}
 }
