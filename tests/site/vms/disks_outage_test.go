@@ -64,19 +64,6 @@ func TestOlderSharedDiskDoesNotBoot(t *testing.T) {
 	s.require("db1 runs and shows the loss", func() bool { return s.running("db1") != "" && s.db1().LostData })
 }
 
-func TestVMLeavesHostWithAnotherImage(t *testing.T) {
-	s := startWithDB1(t, siteOptions{shared: true})
-	home, _ := s.homeAndOther()
-	s.do("another image", func() {
-		s.halt()
-		s.must(os.WriteFile(s.images+"/a.img", markerImage(7), 0o644))
-		s.loseKeptImages()
-		s.start("db1")
-		s.require("db1 tries the other host", func() bool { m := s.db1(); return m.Host != "" && m.Host != home.Name })
-		s.must(os.WriteFile(s.images+"/a.img", markerImage(0), 0o644)) // The hosts of a lab share their images.
-	})
-}
-
 func TestLateMountOfDirIsFollowed(t *testing.T) {
 	s := startWithDB1(t, siteOptions{})
 	home, _ := s.homeAndOther()

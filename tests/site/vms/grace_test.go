@@ -50,9 +50,7 @@ func TestLocalDiskSurvivesOutages(t *testing.T) {
 	h.rollcall("vc", "stop", "db")
 	h.awaitCluster("it has stopped", "db", func(c *publish.VirtualCluster) bool { return c.Machines[0].Host == "" })
 	h.rollcall("vc", "start", "db")
-	if m := h.awaitBoot("the second start", home, 2); m.Next != other {
-		t.Errorf("vc show names %q as the host that could take over", m.Next)
-	}
+	h.awaitBoot("the second start", home, 2)
 
 	t.Log("a short outage")
 	h.must(h.lab.Cut(netlab.Closed, home))

@@ -13,12 +13,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/lab/labtest"
 	"rollcall/view/publish"
 )
 
-// startLibvirtGuests starts a host with libvirt and the VMs of startShutdownHost.
+// startLibvirtGuests starts a host with libvirt and the VMs of startShutdownHost. The test runs alone, because
+// each new libvirt daemon first probes QEMU, which takes much CPU time.
 func startLibvirtGuests(t *testing.T) (l *libvirt, stopVMD func()) {
-	l = startLabWithoutImages(t, cluster.Options{Nodes: 1, VMHosts: []string{"n01"}}).startLibvirt()
+	h := buildLab(t, cluster.Options{Nodes: 1, VMHosts: []string{"n01"}})
+	labtest.Start(t, h.lab)
+	l = h.startLibvirt()
 	stopVMD = l.startVMD()
 	l.createShutdownGuests()
 	return l, stopVMD
