@@ -305,12 +305,12 @@ NEW_QEMU := tests/debian13.sh qemu-system-x86 qemu-utils cpio kmod xz-utils busy
 .PHONY: test-vms-debian13
 test-vms-debian13: site-tools bin/release-0.6 bin/release-0.7 bin/release-0.8 ## test VM hosting and its upgrades with QEMU 10 (root; installs Debian 13 into bin/)
 	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(LAYER) $(NEW_QEMU) go test -json -count=1 -p 1 -skip '^TestConfine$$' ./cmd/internal/vm/...; \
-	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(LAYER) $(NEW_QEMU) go test -json -v -count=1 -timeout 90m -skip '^TestConfine$$|TestUpgradeKeepsTheImages' ./tests/site/vms \
-		-args -previous $(CURDIR)/bin/release-0.6; \
+	ROLLCALL_SITE=1 ROLLCALL_VM=$(CURDIR)/bin/vm $(LAYER) $(NEW_QEMU) go test -json -v -count=1 -timeout 90m -skip '^TestConfine$$|TestRelease06|TestOlderRoot' ./tests/site/vms \
+		-args -previous $(CURDIR)/bin/release-0.8; \
 	ROLLCALL_SITE=1 $(LAYER) $(NEW_QEMU) go test -json -v -count=1 -timeout 30m -run 'TestUpgradeKeepsDisks|TestOlderRoot' ./tests/site/vms \
 		-args -previous $(CURDIR)/bin/release-0.7; \
-	ROLLCALL_SITE=1 $(LAYER) $(NEW_QEMU) go test -json -v -count=1 -timeout 30m -run 'TestUpgradeKeeps' ./tests/site/vms \
-		-args -previous $(CURDIR)/bin/release-0.8
+	ROLLCALL_SITE=1 $(LAYER) $(NEW_QEMU) go test -json -v -count=1 -timeout 30m -run 'TestUpgradeKeepsDisks|TestRelease06' ./tests/site/vms \
+		-args -previous $(CURDIR)/bin/release-0.6
 
 .PHONY: test-cloud-image
 test-cloud-image: bpffs site-tools cloud-tools packages ## follow the guide to VMs with Debian, cloud-init and the package (root; builds an image)

@@ -21,6 +21,9 @@ const virtual = "mpi"
 // withVMHosts describes a site with two VM hosts, each with 2 GiB for VMs. The operator works on n01.
 var withVMHosts = cluster.Options{Nodes: 3, VMHosts: []string{"n02", "n03"}, Extra: `grace_period = "2s"`}
 
+// withSharedDisks is like withVMHosts, but its VMs can fail over with their disks.
+var withSharedDisks = cluster.Options{Nodes: 3, VMHosts: withVMHosts.VMHosts, Disks: true}
+
 // vmCauses run rollcall-vmd and QEMU. Most of their VMs boot a disk that only halts the CPU.
 var vmCauses = []cause{
 	{
@@ -47,7 +50,7 @@ var vmCauses = []cause{
 		},
 	},
 	{
-		name: "the hosts are too full for a failover", alert: "RollcallMachinesAlone", options: withVMHosts,
+		name: "the hosts are too full for a failover", alert: "RollcallMachinesAlone", options: withSharedDisks,
 		adviser: "n01", shows: `(?s)n02 .* 0.5G of 2G.*mpi\[1-2\]`,
 		apply: func(s site, _ *recording) {
 			s.createVMs(2, "--image", "empty.img", "--memory", "1500M")
@@ -56,12 +59,10 @@ var vmCauses = []cause{
 	},
 	{
 		name: "the daemon in a VM does not start", alert: "RollcallMachinesSilent", options: withVMHosts,
-		adviser: "n01", shows: `(?s)mpi3.*no daemon here`,
+		adviser: "n01", shows: `mpi3.*see rollcall vc console`,
 		unrelated: []string{"RollcallWarning"}, // The VMs have no disks, so their founders keep their records in memory.
 		apply: func(s site, r *recording) {
-			// The message is repeated, because vc show prints only the last line, which the guest's kernel may have written.
-			const service = "#!/bin/sh\n[ $(hostname) = mpi3 ] || exec rollcalld --http :7747\n" +
-				"while sleep 1; do echo no daemon here >/dev/ttyS0; done\n"
+			const service = "#!/bin/sh\n[ $(hostname) = mpi3 ] || exec rollcalld --http :7747\nwhile sleep 1; do :; done\n"
 			kernel, err := machine.Fetch(s.Context(), cmp.Or(os.Getenv("ROLLCALL_VM"), s.TempDir()), "6.1")
 			s.must(err)
 			s.must(kernel.Node(s.Context(), s.Images(), service))

@@ -5,7 +5,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -118,7 +117,7 @@ func TestShortOutageRestartsNoGuest(t *testing.T) {
 	s := startDefaultSite(t, true)
 	home, _ := s.homeAndOther()
 	s.do("a short outage", func() { s.cutBriefly(home) })
-	if events := s.rollcall("events"); !regexp.MustCompile(`gone.*` + home.Name + `|` + home.Name + `.*gone`).MatchString(events) {
+	if events := s.rollcall("events"); !strings.Contains(events, " -"+home.Name+" ") {
 		t.Errorf("%s has never left the view:\n%s", home.Name, events)
 	}
 }
