@@ -80,6 +80,35 @@ func testReplacedImage(t *testing.T, startVMD func(*host)) {
 	})
 }
 
+// TestDiskThatCannotBeConvertedGetsItsKeptImage uses an operator's disk, whose header has no room for another name.
+func TestDiskThatCannotBeConvertedGetsItsKeptImage(t *testing.T) {
+	t.Run("qemu", func(t *testing.T) { testUnconvertedDisk(t, func(h *host) { h.startVMD() }) })
+	t.Run("libvirt", func(t *testing.T) { testUnconvertedDisk(t, func(h *host) { h.startLibvirt().startVMD() }) })
+}
+
+func testUnconvertedDisk(t *testing.T, startVMD func(*host)) {
+	h := startLabWithoutImages(t, cluster.Options{Nodes: 1, VMHosts: []string{"n01"}})
+	startVMD(h)
+	h.publishImage(bootCounter, false)
+	h.rollcall("vc", "create", "db", "--image", "os", "--memory", "32M")
+	h.awaitOutput("db", "boot 1")
+	h.awaitCluster("its disk is recorded", "db", func(c *publish.VirtualCluster) bool { return c.Machines[0].NewestDisk != nil })
+	h.rollcall("vc", "stop", "db")
+	h.awaitCluster("it is off", "db", isReleased)
+	h.mustRun("qemu-img", "create", "-f", "qcow2", "-o", "cluster_size=2k", "-F", "raw", "-b", h.images+"/os", h.dir+"/vmd/db1.1/disk.qcow2")
+	h.rollcall("vc", "start", "db")
+	h.poll("the disk is accepted", func() string {
+		if out, err := h.run(labtest.Command("rollcall"), "vc", "disks", "accept", "db1"); err != nil {
+			return out
+		}
+		return ""
+	})
+	h.awaitOutput("db", "boot 1")
+	h.publishImage(acpiGuest, false)
+	h.stopAndStart("db")
+	h.awaitOutput("db", "boot 2")
+}
+
 // startSharedImageLab starts a lab with two hosts and shared storage, in which db1 has booted once. prepare may change
 // the hosts before their rollcall-vmd starts.
 func startSharedImageLab(t *testing.T, prepare func(*cluster.Node)) *migrationLab {
