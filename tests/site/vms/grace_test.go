@@ -15,8 +15,11 @@ import (
 )
 
 // bootCounter is a boot sector that counts its boots in the second sector of the disk, and prints "boot N". The
-// number therefore shows which disk a guest has, and whether it was rebooted. It obeys the power button.
-const bootCounter = countBoot + obeyPowerButton
+// number therefore shows which disk a guest has, and whether it was rebooted. It obeys the power button. It
+// repeats its text at every timer tick, because a console misses what a guest prints just as it is opened.
+const bootCounter = countBoot + "\xba\x02\x06\xb8\x00\x01\xef\xba\x00\x06" + // enable the power button, as acpiGuest does
+	"\xfb\xf4\xed\xf6\xc4\x01\x74\xd6" + // sti; hlt; in ax,dx; test ah,PWRBTN; jz print again
+	"\xba\x04\x06\xb8\x00\x20\xef\xf4" // power off
 
 // countBoot is the first part of bootCounter.
 const countBoot = "\x31\xc0\x8e\xd8\x8e\xc0" + // xor ax,ax; mov ds,ax; mov es,ax

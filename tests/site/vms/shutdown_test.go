@@ -22,8 +22,8 @@ const acpiGuest = "\x31\xc0\x8e\xd8\x8e\xc0\x52" + // xor ax,ax; mov ds,ax; mov 
 	"\xba\x02\x06\xb8\x00\x01\xef" + // mov dx,PM1_EN; mov ax,PWRBTN; out dx,ax
 	"\xba\xf8\x03\xb0u\xee\xb0p\xee\xb0!\xee" + // print "up!"
 	"\xba\x00\x06" + // mov dx,PM1_STS
-	"\xfb\xf4\xed\xf6\xc4\x01\x74\xf8" + // wait: sti; hlt; in ax,dx; test ah,PWRBTN; jz wait
-	"\xef\xfb\xf4\xed\xf6\xc4\x01\x74\xf8" + // out dx,ax, which clears the event; wait in the same way again
+	"\xfb\xf4\xed\xf6\xc4\x01\x74\xe9" + // sti; hlt; in ax,dx; test ah,PWRBTN; jz print again
+	"\xef\xfb\xf4\xed\xf6\xc4\x01\x74\xf8" + // out dx,ax, which clears the event; wait for the next one
 	"\x5a\xb8\x01\x03\xb9\x02\x00\x30\xf6\xbb\x00\x7d\xcd\x13" + // pop dx; int 0x13: write 0x7d00 to sector 2
 	"\xba\x04\x06\xb8\x00\x20\xef\xf4" // mov dx,PM1_CNT; mov ax,SLP_EN; out dx,ax; hlt
 
@@ -32,7 +32,7 @@ const acpiGuest = "\x31\xc0\x8e\xd8\x8e\xc0\x52" + // xor ax,ax; mov ds,ax; mov 
 const obeyPowerButton = "\xba\x02\x06\xb8\x00\x01\xef\xba\x00\x06\xfb\xf4\xed\xf6\xc4\x01\x74\xf8\xba\x04\x06\xb8\x00\x20\xef\xf4"
 
 // deafGuest is like bootCounter, but ignores the power button.
-const deafGuest = countBoot + "\xf4\xeb\xfd" // idle: hlt; jmp idle
+const deafGuest = countBoot + "\xfb\xf4\xeb\xe4" // sti; hlt; jmp print again
 
 // startShutdownHost starts a host with the VM polite1, which obeys the power button, and deaf1, which ignores it.
 func startShutdownHost(t *testing.T) *host {

@@ -42,7 +42,7 @@ func TestStorageFaults(t *testing.T) {
 	defer fuse.Close()
 	h.mountFor(hung, fuse, "mount", "-i", "-c", "-t", "fuse", "-o", "fd=3,rootmode=40000,user_id=0,group_id=0,allow_other", "none", disks)
 	h.must(syscall.Kill(h.pidIn(hung, "vmd/db1.1/process"), syscall.SIGSTOP)) // QEMU no longer answers either.
-	h.rollcall("vc", "stop", "db")
+	h.rollcall("vc", "stop", "db", "--shutdown", "0")
 	h.awaitCluster("the VM has stopped", "db", func(c *publish.VirtualCluster) bool { return c.Machines[0].Host == "" })
 	h.rollcall("vc", "drain", unmounted)
 	h.rollcall("vc", "start", "db") // The VM goes to the hung host, unless that host has already noticed the hang.
