@@ -103,7 +103,7 @@ func (k *imageKeeper) run(ctx context.Context, changed <-chan struct{}) {
 func (k *imageKeeper) report(failures []error) bool {
 	message, level := "kept the images of all disks", zerolog.InfoLevel
 	if len(failures) > 0 {
-		message = fmt.Sprintf("failed to keep the images of %d disks, so do not replace those images yet; the first is %v", len(failures), failures[0])
+		message = fmt.Sprintf("failed to keep the images of %d disks, so do not replace them yet; the first is %v", len(failures), failures[0])
 		level = zerolog.WarnLevel
 	}
 	if message != k.status {
