@@ -195,7 +195,9 @@ func (w *World) start(h *host) {
 	c.Config = control.Config{
 		Cluster: "explore", ClusterID: cluster, Self: h.peer, Group: h.group, Interval: interval, Rounds: w.rounds,
 		FoundWait: foundWait, AgentGrace: forever, Founders: w.founders, Record: h.record, VirtualHosts: w.offers,
-		VirtualLocalDisks: w.ledger.localDisks, VirtualGrace: forever,
+	}
+	if w.ledger.localDisks {
+		c.VirtualLocalDisks, c.VirtualGrace = true, forever
 	}
 	for i, other := range w.hosts {
 		if i == 0 || other.group != w.hosts[i-1].group {

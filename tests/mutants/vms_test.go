@@ -320,7 +320,7 @@ var awaitsOnlyInNewInstance = patch{
 
 // ignoresIsolation disables the rule for an isolated root. That rule usually also applies after the cluster was away,
 // because the root then sees no host at first.
-var ignoresIsolation = patch{"internal/placement/away.go", "return v.isolated || ", "return "}
+var ignoresIsolation = patch{"internal/placement/away.go", "v.isolated = nodes <= 1 || ", "v.isolated = nodes < 0 && "}
 
 // forgetsConfirmed makes a root forget a confirmed command immediately, as it otherwise does after 1,024 further ones.
 // Only the other rules against delayed duplicates then protect the table.
