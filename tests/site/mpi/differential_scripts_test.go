@@ -46,7 +46,8 @@ var jobScripts = []jobScript{
 	{name: "shards", hasShards: true, options: "--ntasks=3", body: "RUN srun ./work train"},
 	{name: "shards of MPICH", hasShards: true, body: "RUN mpiexec ./work train && ./work publish"},
 	{name: "shards in two steps", hasShards: true, body: "set -e\nRUN srun ./work train\nRUN srun ./work report"},
-	{name: "idle nodes", restarts: onlyWhole, body: "set -e\nRUN srun ./work train\nsrun -N1 -n1 -w $SLURMD_NODENAME ./work evaluate\n./work publish"},
+	{name: "idle nodes", restarts: onlyWhole,
+		body: "set -e\nRUN srun ./work train\nsrun -N1 -n1 -w $SLURMD_NODENAME ./work evaluate\n./work publish"},
 	{name: "ssh", restarts: allForms, body: `cat >launch <<'END'
 set -- $(scontrol show hostnames)
 for node; do ssh $node "cd $PWD && WORLD_SIZE=$# RANK=$((rank)) ./work train" & ((rank++)); done; wait
@@ -54,7 +55,8 @@ END
 RUN bash launch`},
 	{name: "no requeue", options: "--no-requeue", settings: "NEEDS_SIZE=3", body: "RUN srun ./work train"},
 	{name: "no restart", hasShards: true, options: "--no-requeue", body: "RUN srun ./work train"},
-	{name: "count", restarts: allForms, options: "--mem=300 --array=0", settings: "RESUMES=count", body: "RUN srun --jobid $SLURM_JOB_ID ./work train"},
+	{name: "count", restarts: allForms, options: "--mem=300 --array=0", settings: "RESUMES=count",
+		body: "RUN srun --jobid $SLURM_JOB_ID ./work train"},
 	{name: "time limit", options: "--time=10", body: "RUN srun sh -c './work train && [ $SLURM_NTASKS = 3 ] || sleep 600'"},
 	{name: "world size", restarts: onlyWhole, options: "--export=ALL", body: "export WORLD_SIZE=$SLURM_NTASKS\nRUN srun ./work train"},
 	{name: "unequal", restarts: allForms, options: "--ntasks=6",

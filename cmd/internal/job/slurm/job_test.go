@@ -76,7 +76,8 @@ func TestOwnStepsAreFoundByTheirProcess(t *testing.T) {
 func TestListWithoutGuardsIsNoAnswer(t *testing.T) {
 	fakeCommands(t, map[string]string{
 		"srun": "exec sleep 600",
-		"scontrol": `if [ $1 = --all ] && [ ! -e hidden ]; then echo 'StepId=7.0 State=RUNNING NodeList=n1 Nodes=1 Name=rollcall-guard SrunHost:Pid=n1:1'
+		"scontrol": `if [ $1 = --all ] && [ ! -e hidden ]
+			then echo 'StepId=7.0 State=RUNNING NodeList=n1 Nodes=1 Name=rollcall-guard SrunHost:Pid=n1:1'
 			else echo 'Job step 7. not found'; exit 1; fi`,
 	})
 	j := &Job{Components: [][]string{{"n1"}}, getenv: func(string) string { return "" }}
