@@ -23,8 +23,8 @@ func (r Record) WithReport(d *DiskReport, host string, m *Machine) Record {
 		if d.Unusable && cmp.Or(m.Host, m.Disk) == host {
 			r.Marks |= MarkUnusable
 		}
-		if d.Missing && isDiskHost && !r.isRestoring(m) {
-			r.Marks |= MarkMissing
+		if isDiskHost && !r.isRestoring(m) {
+			r.Marks = r.Marks.With(MarkMissing, d.Missing)
 		}
 	case d.Disk.IsOlderThan(&r.Disk):
 	case d.Retained:

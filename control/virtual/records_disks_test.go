@@ -23,6 +23,7 @@ func TestReportsChangeTheRecord(t *testing.T) {
 		"a missing disk":                {"a", []DiskReport{{Missing: true}}, Record{Disk: start.Disk, Marks: MarkMissing}},
 		"another host without the disk": {"b", []DiskReport{{Missing: true}}, start},
 		"a disk that is put back":       {"a", []DiskReport{{Missing: true, Unusable: true}, {Disk: start.Disk}}, start},
+		"a backup that is put back":     {"a", []DiskReport{{Missing: true}, {Unusable: true}}, Record{Disk: start.Disk, Marks: MarkUnusable}},
 		"an equal copy":                 {"b", []DiskReport{{Disk: start.Disk, Retained: true}}, Record{Disk: start.Disk, Marks: MarkCopied}},
 		"an outdated copy":              {"b", []DiskReport{{Disk: disk(2, 4), Retained: true}}, start},
 		"proof of an older table":       {"b", []DiskReport{{Disk: disk(3, 0), Retained: true}}, Record{Disk: start.Disk, Lost: 3, highest: 3}},

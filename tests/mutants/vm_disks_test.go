@@ -130,7 +130,7 @@ var diskMutants = []mutant{
 	},
 	{
 		name:    "a missing image counts as a missing disk",
-		patches: []patch{{"virtual/records_disks.go", "d.Missing && isDiskHost", "isDiskHost"}},
+		patches: []patch{{"virtual/records_disks.go", "With(MarkMissing, d.Missing)", "With(MarkMissing, true)"}},
 		check:   "../control/virtual TestReportsChangeTheRecord", breaks: "a missing image",
 	},
 	{

@@ -15,7 +15,7 @@ type ProtocolSize struct{ Conditions, TimeConstants int }
 // after overlapping faults go first (see docs/guarantees.md).
 var MaxProtocolSize = map[string]ProtocolSize{
 	core:  {Conditions: 3_401, TimeConstants: 48},
-	"VMs": {Conditions: 844, TimeConstants: 4},
+	"VMs": {Conditions: 843, TimeConstants: 4},
 }
 
 var (

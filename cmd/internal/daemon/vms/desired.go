@@ -35,7 +35,7 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	d.Moves, d.Handovers, d.Storage = true, true, true
 	d.ReturnTime = control.ReturnTime(s.Config.FoundWait)
 	d.Keep = keptDisks(t, s.Config.Node)
-	d.Records = recordsIn(t, s.Config.Virtual.Addresses)
+	d.Records = recordsIn(t, &s.Config.Virtual)
 	d.All, d.Wait = idsIn(t), waitingFor(t, s.Config.Node)
 	d.ExpireDisks = d.Valid && !s.inMaintenance(s.Config.Node)
 	if d.Valid {

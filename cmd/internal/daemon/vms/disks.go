@@ -239,6 +239,13 @@ func (s *Hosting) checkRestore(ctx context.Context, r *publish.DiskRequest) (nam
 	case r.To != "":
 		r.ToID = m.ID
 	}
+	// The restore would start a second copy, because a tied guest stays on the network while its host is out of the view.
+	record := t.RecordOf(c, m)
+	mayStillRun := record.IsTied(c) && record.Disk.IsLocal() && m.Host == "" && m.Disk != "" && !m.Anew
+	if mayStillRun && !isMember(in.Cluster.Top, m.Disk) {
+		return "", fmt.Errorf("%s may still run on %s, which is out of the view: bring that host back, or first run rollcall vc disks abandon %[1]s",
+			name, m.Disk)
+	}
 	hosts := hostsIn(&s.Config.Virtual, in.Cluster.Top, t)
 	for i := 0; d.Shared && i < len(hosts) && !t.Accepts(name, r.Host, hosts); i++ {
 		r.Host = hosts[i].Name

@@ -88,6 +88,11 @@ func TestRefusedRestoreLeavesTheVMRunning(t *testing.T) {
 		"cn002 might not retain":        func(_ *Hosting, _, remote *fakeDisks) { remote.broken = errors.New("404 Not Found") },
 		"cannot run mpi2 because it is": func(s *Hosting, _, _ *fakeDisks) { s.Table().Drained = []string{"cn001"} },
 		"drained, full or not allowed":  func(s *Hosting, _, _ *fakeDisks) { s.Table().Clusters[0].MaxPerHost = 1 },
+		"may still run on cn009": func(s *Hosting, _, _ *fakeDisks) {
+			s.SetTable(withReport(t, s.Table().WithRecords(s.Config.Virtual.Addresses), "mpi2", virtual.DiskReport{Disk: virtual.Disk{Serial: 1}}))
+			_, m := s.Table().Machine("mpi2")
+			m.Host, m.Next, m.Disk = "", "", "cn009"
+		},
 	} {
 		s, local, remote := withRetainedDisk(t)
 		prepare(s, local, remote)

@@ -103,7 +103,7 @@ func (s *Hosting) forgottenHere() ([]publish.VirtualDescription, error) {
 	if len(descriptions) == 0 {
 		return nil, nil
 	}
-	records := recordsIn(s.Table(), s.Config.Virtual.Addresses)
+	records := recordsIn(s.Table(), &s.Config.Virtual)
 	return slices.DeleteFunc(descriptions, func(d publish.VirtualDescription) bool { return !isForgotten(&d, records) }), nil
 }
 
@@ -122,7 +122,7 @@ func (s *Hosting) gatherClaims(ctx context.Context, top *view.Group, t *virtual.
 		descriptions []publish.VirtualDescription
 		err          error
 	}
-	records := recordsIn(t, s.Config.Virtual.Addresses)
+	records := recordsIn(t, &s.Config.Virtual)
 	survey.QueryAll(hosts, func(host control.Entry) (a answer) {
 		if host.Name == s.Config.Node {
 			a.descriptions, a.err = s.forgottenHere()

@@ -57,7 +57,7 @@ func TestNewVMIsMarkedIfAnyHostHasUnknownNamesake(t *testing.T) {
 	stored, err := virtual.Parse(applyOrder(t, v, top, s.Table().WithRecords(v.Addresses), o).Encode())
 	must.Do(t, err)
 	got := map[string]bool{}
-	for _, r := range recordsIn(stored, v.Addresses) {
+	for _, r := range recordsIn(stored, v) {
 		got[r.NameOf(r.First)] = r.Unusable
 	}
 	if diff := cmp.Diff(map[string]bool{"web1": false, "web2": true}, got); diff != "" {

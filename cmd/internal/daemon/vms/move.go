@@ -98,7 +98,7 @@ func checkDiskDecision(t *virtual.Table, o *virtual.Order) error {
 	case applies:
 		return nil
 	case o.Kind == virtual.OrderAbandon:
-		return fmt.Errorf("abandon the disks of %.200s: no such VM waits for its disk, so nothing was changed: see rollcall vc show", o.Names)
+		return fmt.Errorf("abandon the disks of %.200s: no such VM waits for its disk: start it if it is stopped, or see rollcall vc show", o.Names)
 	}
 	return fmt.Errorf("accept the disks of %.200s: no such VM waits with an older disk in its place: see rollcall vc show", o.Names)
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"rollcall/cmd/internal/config"
 	"rollcall/control/virtual"
 	"rollcall/view/publish"
 )
@@ -22,7 +23,8 @@ func identityText(i virtual.Identity) publish.VirtualIdentity {
 }
 
 // recordsIn returns the records of a table for rollcall-vmd, including those that an older leader has not written.
-func recordsIn(t *virtual.Table, network netip.Prefix) publish.VirtualRecords {
+func recordsIn(t *virtual.Table, v *config.Virtual) publish.VirtualRecords {
+	network := v.Addresses
 	t = t.WithRecords(network)
 	records := publish.VirtualRecords{}
 	for _, run := range t.Records.Runs {
@@ -35,6 +37,9 @@ func recordsIn(t *virtual.Table, network netip.Prefix) publish.VirtualRecords {
 	var before virtual.Record
 	for c, m := range allVMs(t) {
 		r := t.RecordOf(c, m)
+		if m.Stopped && m.Failed.Hosts > 0 { // No operator has chosen the time, because the host has given the VM up.
+			r.Shutdown = uint32((v.ShutdownTimeout + time.Second - 1) / time.Second)
+		}
 		if n := len(records); n > 0 && r == before && records[n-1].Last+1 == m.ID && records[n-1].NameOf(m.ID) == c.MachineName(m) {
 			records[n-1].Last = m.ID
 			continue

@@ -30,8 +30,19 @@ func (s *Hosting) give(t *testing.T, orders ...virtual.Order) {
 }
 
 func diskReport(s *Hosting, id uint64, d publish.MachineDisk) []publish.MachineReport {
-	d.Identity = recordsIn(s.Table(), s.Config.Virtual.Addresses).Find(id).Identity
+	d.Identity = recordsIn(s.Table(), &s.Config.Virtual).Find(id).Identity
 	return []publish.MachineReport{{ID: id, Disk: &d}}
+}
+
+func TestGuestThatItsHostGivesUpGetsTimeToShutDown(t *testing.T) {
+	s := withRecords(t)
+	s.Config.Virtual.ShutdownTimeout = time.Minute
+	s.give(t, virtual.Order{Kind: virtual.OrderAway, Names: "mpi1", Host: "cn001", Version: s.Table().Version, Why: virtual.NotNamed},
+		virtual.Order{Kind: virtual.OrderStop, Names: "mpi2"})
+	records := recordsIn(s.Table(), &s.Config.Virtual)
+	if got := []uint32{records.Find(1).Shutdown, records.Find(2).Shutdown}; !slices.Equal(got, []uint32{60, 0}) {
+		t.Errorf("the guests get %v seconds, want 60, and the 0 that the operator asked for", got)
+	}
 }
 
 func TestLostDataShowsUntilDismissed(t *testing.T) {
