@@ -40,7 +40,7 @@ type siteOptions struct {
 	firstCommands string
 }
 
-// site is a lab with one or three founders and two or three VM hosts, together with what its administrator expects of it.
+// site is a lab with one or three founders and two or three VM hosts, and what its administrator expects of it.
 type site struct {
 	*host
 	siteOptions
