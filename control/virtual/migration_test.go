@@ -92,7 +92,8 @@ func TestOnlyAbandonCostsAVMItsDisk(t *testing.T) {
 	shared := reportDisk(table, "db1", 1, false)
 	shared.Disk.Disk.Shared = true
 	table = mustApply(t, table, shared, reportDisk(table, "db2", 1, false)).Place(nil) // The disk of db3 is not recorded.
-	for kind, want := range map[OrderKind][]bool{OrderMove: {true, false, false}, OrderAccept: {false, false, false}, OrderAbandon: {true, true, true}} {
+	mayLeave := map[OrderKind][]bool{OrderMove: {true, false, false}, OrderAccept: {false, false, false}, OrderAbandon: {true, true, true}}
+	for kind, want := range mayLeave {
 		var got []bool
 		for _, m := range mustApply(t, table, Order{Kind: kind, Names: "db"}).Clusters[0].Machines {
 			got = append(got, m.Anew)

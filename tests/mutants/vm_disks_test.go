@@ -14,9 +14,12 @@ var diskMutants = []mutant{
 		check:   vmdTest + "TestForgottenGuestIsOffTheNetwork", breaks: "still on its bridge",
 	},
 	{
-		name:    "a VM leaves its local disk after the grace period",
-		patches: []patch{{"virtual/grace.go", `keepsLocalDisk := c.Wait == 0`, `keepsLocalDisk := c.Wait < 0`}, {"internal/placement/grace_period.go", `case isLocal && c.Wait == 0:`, `case isLocal && r.Disk.Serial == 0 && c.Wait == 0:`}},
-		check:   "grace", breaks: "V6", seeds: "60",
+		name: "a VM leaves its local disk after the grace period",
+		patches: []patch{
+			{"virtual/grace.go", `keepsLocalDisk := c.Wait == 0`, `keepsLocalDisk := c.Wait < 0`},
+			{"internal/placement/grace_period.go", `case isLocal && c.Wait == 0:`, `case isLocal && r.Disk.Serial == 0 && c.Wait == 0:`},
+		},
+		check: "grace", breaks: "V6", seeds: "60",
 	},
 	{
 		name:    "a VM leaves a local disk that is not recorded yet",

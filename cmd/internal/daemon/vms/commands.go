@@ -60,7 +60,8 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	}
 	unknown := ""
 	movesAnywhere := order.Kind == virtual.OrderMove && order.To == ""
-	if slices.Contains([]virtual.OrderKind{virtual.OrderStart, virtual.OrderStop, virtual.OrderMove, virtual.OrderDismiss}, order.Kind) && !movesAnywhere {
+	skipsUnknown := []virtual.OrderKind{virtual.OrderStart, virtual.OrderStop, virtual.OrderMove, virtual.OrderDismiss}
+	if slices.Contains(skipsUnknown, order.Kind) && !movesAnywhere {
 		// Slurm passes all the VMs that it needs in one command, so an unknown name must not hold up the others.
 		if known, others, err := s.Table().Known(order.Names); err == nil && known != "" {
 			order.Names, unknown = known, others
@@ -73,7 +74,7 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	if movesAnywhere {
 		return s.moveAnywhere(ctx, in.Cluster.Top, order.Names, o.DryRun)
 	}
-	if err := s.checkBootFilesOnHosts(ctx, in.Cluster.Top, order.Spec); err != nil || o.DryRun {
+	if err := s.checkBootFilesOnHosts(ctx, in.Cluster.Top, neededFiles(before, order.Spec)); err != nil || o.DryRun {
 		return err
 	}
 	if err := ctx.Err(); err != nil { // The operator has seen a failure, so the command must not take effect now.

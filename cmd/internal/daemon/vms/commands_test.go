@@ -155,6 +155,21 @@ func TestValidateOrderRejectsImpossibleCommands(t *testing.T) {
 	}
 }
 
+func TestOnlyNewDisksNeedTheImage(t *testing.T) {
+	s := newTestHosting(t)
+	v, c := &s.Config.Virtual, &s.Table().Clusters[0]
+	v.Images = t.TempDir()
+	c.Image, c.Kernel, c.Initrd = v.Images+"/removed.qcow2", "", ""
+	for added, wantRefusal := range map[int]bool{-1: false, 0: false, 1: true} {
+		spec := c.Spec
+		spec.Count, spec.Wait = c.Count+added, 60
+		err := validateOrder(v, true, s.Table(), s.Installed().Cluster.Top, &virtual.Order{Kind: virtual.OrderApply, Spec: &spec})
+		if (err != nil) != wantRefusal || wantRefusal && !strings.Contains(err.Error(), "removed.qcow2") {
+			t.Errorf("with %d more VMs, the command gives %v; want a refusal for the image: %v", added, err, wantRefusal)
+		}
+	}
+}
+
 func TestCommandIsRefusedIfNoHostHasItsFiles(t *testing.T) {
 	for name, c := range map[string]struct {
 		answers   []string

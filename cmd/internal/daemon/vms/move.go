@@ -50,8 +50,8 @@ func planMoves(v *config.Virtual, t *virtual.Table, hosts []virtual.Host, list s
 		case m.Moving, m.Host == "" && m.Disk == "":
 			continue
 		case !isPortable && m.Host == "":
-			return nil, fmt.Errorf("%s cannot move without its disk on %s: bring that host back, or run rollcall vc disks abandon %[1]s to give up the data",
-				name, m.Disk)
+			return nil, fmt.Errorf("%s cannot move without its disk on %s: bring that host back, "+
+				"or run rollcall vc disks abandon %[1]s to give up the data", name, m.Disk)
 		case !isPortable:
 			return nil, fmt.Errorf("%s cannot move because it has no disk on shared storage: see rollcall vc show %[1]s", name)
 		case m.Host != "":

@@ -40,11 +40,26 @@ func validateOrder(v *config.Virtual, isHost bool, t *virtual.Table, top *view.G
 		if o.Spec.SSHKeys != "" && o.Spec.Image == "" {
 			return fmt.Errorf("virtual cluster %s: an SSH key requires an image, because cloud-init installs it", o.Spec.Name)
 		}
-		if err := cmp.Or(checkBootFilesInTime(v.Images, isHost, o.Spec), o.Spec.Fits(hostsIn(v, top, t))); err != nil {
+		if err := cmp.Or(checkBootFilesInTime(v.Images, isHost, neededFiles(t, o.Spec)), o.Spec.Fits(hostsIn(v, top, t))); err != nil {
 			return err
 		}
 	}
 	return cmp.Or(next.Stays(&withNetwork, hostsIn(v, top, t)), next.Crowds(t, hostsIn(v, top, t)))
+}
+
+// neededFiles returns the spec without its image if applying it creates no disk from that image. Existing disks use their
+// kept images, so the original may be gone. spec may be nil.
+func neededFiles(t *virtual.Table, spec *virtual.Spec) *virtual.Spec {
+	if spec == nil {
+		return nil
+	}
+	c := t.Cluster(spec.Name)
+	if c == nil || c.Image != spec.Image || c.Disk != spec.Disk || spec.Count > c.Count {
+		return spec
+	}
+	needed := *spec
+	needed.Image = ""
+	return &needed
 }
 
 // imagesTimeout limits how long a command waits for the image directory.

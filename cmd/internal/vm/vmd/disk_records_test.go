@@ -27,11 +27,17 @@ func TestDiskExpiresOnlyOnARecord(t *testing.T) {
 		record publish.VirtualRecord
 		want   publish.RetentionReason
 	}{
-		"a newer disk has run":                 {publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 2}, publish.RetainedReplaced},
-		"the VM was removed":                   {publish.VirtualRecord{Identity: testIdentity}, publish.RetainedRemoved},
-		"its data is lost":                     {publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 2, Lost: 1}, publish.RetainedLost},
-		"its data was lost before the removal": {publish.VirtualRecord{Identity: testIdentity, Lost: 1}, publish.RetainedLost},
-		"a later disk is lost":                 {publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 3, Lost: 2}, publish.RetainedReplaced},
+		"a newer disk has run": {publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 2}, publish.RetainedReplaced},
+		"the VM was removed":   {publish.VirtualRecord{Identity: testIdentity}, publish.RetainedRemoved},
+		"its data is lost": {
+			publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 2, Lost: 1}, publish.RetainedLost,
+		},
+		"its data was lost before the removal": {
+			publish.VirtualRecord{Identity: testIdentity, Lost: 1}, publish.RetainedLost,
+		},
+		"a later disk is lost": {
+			publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 3, Lost: 2}, publish.RetainedReplaced,
+		},
 		"the newer disk is missing": {
 			publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 2, Unusable: true}, publish.RetainedUnused,
 		},

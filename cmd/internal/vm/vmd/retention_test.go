@@ -180,7 +180,7 @@ func TestFenceFollowsWhetherVMIsTied(t *testing.T) {
 		desired := assigned(1, "")
 		desired.Clusters[0].Machines[1].Tied = step.tied
 		if h.apply(desired); len(h.fake.fenced) != step.fences || h.fake.started != 1 {
-			t.Errorf("step %d: the fence was replaced %d times, want %d; the VM has started %d times", i, len(h.fake.fenced), step.fences, h.fake.started)
+			t.Errorf("step %d: %d new fences, want %d; %d starts", i, len(h.fake.fenced), step.fences, h.fake.started)
 		}
 	}
 }

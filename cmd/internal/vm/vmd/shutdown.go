@@ -61,7 +61,7 @@ func (rec *reconciler) shutdownLimit(p *pass, m *vm) time.Duration {
 		return rec.shutdownTimeout
 	case isRemoved:
 		return 0
-	case isOnlyCopy, hasLocalDisk(m.dir) && slices.Contains(p.desired.Keep, m.report.ID):
+	case isOnlyCopy, slices.Contains(p.desired.Keep, m.report.ID): // Keep shows that no other host is known to have run it.
 		return time.Duration(r.Shutdown) * time.Second // It is 0 unless an operator has stopped the VM.
 	}
 	return 0 // The VM may already run elsewhere.

@@ -80,7 +80,7 @@ func TestGuestShutsDownUnlessItMayRunElsewhere(t *testing.T) {
 		"powered off":                            {[]change{keep}, false},
 		"stopped while the host was away":        {[]change{stop, keep, rejoin}, true},
 		"stopped after it has run elsewhere":     {[]change{stop, rejoin}, false},
-		"stopped, shared, and the host was away": {[]change{stop, keep, share, rejoin}, false},
+		"stopped, shared, and the host was away": {[]change{stop, keep, share, rejoin}, true},
 		"started elsewhere":                      {[]change{keep, rejoin}, false},
 		"removed":                                {[]change{remove}, true},
 		"removed while the host was away":        {[]change{remove, rejoin}, true},
