@@ -63,10 +63,10 @@ func (a *app) slurmSyncCommand() *cobra.Command {
 		Long: `Follow this node's view. A node whose slurmd does not answer is lost if it has been out of the view
 for the grace period, or if it has rebooted. Slurm then starts no new job there.
 
-A lost node is set DOWN if it has rebooted, if it is idle, or if its jobs run under rollcall run and
-have given it up. Other jobs get Slurm's own timeout, unless slurm.toml sets grace_period. The reason
-begins with "rollcall:". When the node is back and its slurmd answers, it is resumed, unless you have
-edited the reason.
+A lost node is set DOWN if it has rebooted, if it is idle, or if its jobs run under rollcall run
+and have given it up. Other jobs get Slurm's own timeout, unless slurm.toml sets grace_period. The
+reason begins with "rollcall:". When the node is back and its slurmd answers, it is resumed, unless
+you have edited the reason.
 
 Nothing is done while this node's view is not valid, or to a node with an announced network outage.
 A node that an administrator took out of use is not resumed.
