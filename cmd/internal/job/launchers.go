@@ -236,7 +236,7 @@ func (w *wrapper) watchScript() {
 		w.launchers = nil
 	case w.launchers == nil:
 		w.launchers = newLauncherWatch()
-		w.tree.Trace(w.launchers, w.isOfScript)
+		w.tree.Trace(w.launchers)
 	}
 }
 

@@ -122,7 +122,7 @@ func TestFirstStartIsJudgedByLaunchersDuringOutage(t *testing.T) {
 		t.Run(script, func(t *testing.T) {
 			fakeLaunchers(t)
 			w, l := startScript(t, script), newLauncherWatch()
-			w.tree.Trace(l, w.isOfScript)
+			w.tree.Trace(l)
 			defer w.tree.Untrace()
 			check(t, os.WriteFile("traced", nil, 0o600))
 			must.Await(t, time.Minute, "the script has exited", func() bool { w.tree.Reap(); return w.tree.Exited })

@@ -16,14 +16,12 @@ import (
 // get the signal until the shell has exited or KillWait is over. The guards know nothing of the ranks that the script
 // starts after SIGTERM, so the job must be requeued if such a late process has to be killed.
 func (w *wrapper) killScript() (pids []int, err error) {
-	all, _ := w.tree.SignalAll() // The next search reports a lasting failure.
-	harmless := append(slices.DeleteFunc(all, w.isOfScript), w.terminated...)
 	if w.tree.Exited || time.Now().After(w.trapEnd) {
 		pids, err = w.tree.SignalAll(syscall.SIGKILL)
 	} else {
 		pids, err = w.tree.Kill(isLauncher)
 	}
-	if slices.ContainsFunc(pids, func(pid int) bool { return !slices.Contains(harmless, pid) }) {
+	if slices.ContainsFunc(pids, func(pid int) bool { return !slices.Contains(w.terminated, pid) }) {
 		w.doubt.Store(new("its script started a command after SIGTERM, and that command had to be killed"))
 	}
 	return pids, err
@@ -39,12 +37,6 @@ func (w *wrapper) endScript() {
 	for time.Sleep(time.Second); !w.tree.Empty && time.Now().Before(w.trapEnd); time.Sleep(100 * time.Millisecond) {
 		_, _ = w.signalAll(syscall.SIGKILL)
 	}
-}
-
-// isOfScript reports whether a descendant of the wrapper belongs to the script, and is no request to Slurm.
-func (s *setup) isOfScript(pid int) bool {
-	p := proctree.Process(pid)
-	return int(p.Parent()) != os.Getpid() || p.Environment()(scriptVariable) == s.Getenv("SLURM_JOB_ID")
 }
 
 // isLauncher reports whether a process is a launcher such as srun or mpiexec.hydra, which can wait for a dead node.

@@ -34,7 +34,7 @@ func scriptSetup(t *testing.T) *setup {
 func startScript(t *testing.T, script string) *wrapper {
 	runtime.LockOSThread()
 	t.Cleanup(runtime.UnlockOSThread)
-	tree, err := proctree.Start([]string{"bash", "-c", script}, append(os.Environ(), scriptVariable+"=7"), 0)
+	tree, err := proctree.Start([]string{"bash", "-c", script}, os.Environ(), 0)
 	check(t, err)
 	t.Cleanup(func() {
 		must.Await(t, time.Minute, "the script has ended", func() bool { tree.SignalAll(syscall.SIGKILL); tree.Reap(); return tree.Empty })
@@ -57,6 +57,28 @@ func TestTrapOutlastsKillButLateLauncherDoesNot(t *testing.T) {
 	must.Await(t, time.Minute, "the script has ended", func() bool { w.signalAll(syscall.SIGKILL); return w.tree.Empty })
 	if !exists("saved") || w.doubt.Load() == nil {
 		t.Errorf("the trap has finished: %t; the job must be requeued: %t; want both", exists("saved"), w.doubt.Load() != nil)
+	}
+}
+
+// TestEndOfScriptSparesRequestsToSlurm ends a script while the wrapper asks Slurm without a pause, as its journal may.
+func TestEndOfScriptSparesRequestsToSlurm(t *testing.T) {
+	fakeCommands(t, map[string]string{"squeue": `echo 'RUNNING 1 1 0 n1 n1'`})
+	w := startScript(t, idle)
+	_, err := w.signalAll(syscall.SIGTERM)
+	check(t, err)
+	failure := make(chan error, 1)
+	go func() {
+		var err error
+		for i := 0; i < 50 && err == nil; i++ {
+			_, err = w.slurm.Status(t.Context())
+		}
+		failure <- err
+	}()
+	for len(failure) == 0 {
+		w.signalAll(syscall.SIGKILL)
+	}
+	if err := <-failure; err != nil || w.doubt.Load() != nil {
+		t.Errorf("a request has failed: %v; the job must be requeued: %t", err, w.doubt.Load() != nil)
 	}
 }
 

@@ -93,7 +93,7 @@ func Pause(signalAll func(...syscall.Signal) ([]int, error)) error {
 
 // roots returns the children of the calling process that belong to the tree.
 func (t *Tree) roots(children func(pid int) []int) []int {
-	return slices.DeleteFunc(children(os.Getpid()), func(pid int) bool { return slices.Contains(t.inherited, pid) })
+	return slices.DeleteFunc(children(os.Getpid()), func(pid int) bool { return slices.Contains(t.inherited, pid) || isAside(pid) })
 }
 
 // open returns handles for those processes that are children of parent or of the calling process. Parent may be nil.
@@ -125,10 +125,15 @@ func childLister() func(pid int) []int {
 	return listedChildren
 }
 
-// listedChildren returns the children of all threads of a process. It needs CONFIG_PROC_CHILDREN.
+// listedChildren returns the children of all threads of a process, except for the commands of RunAside. It needs
+// CONFIG_PROC_CHILDREN.
 func listedChildren(pid int) (children []int) {
 	for _, thread := range listProc(pid, "task") {
-		for word := range strings.FieldsSeq(string(readProc(pid, "task/"+thread.Name()+"/children"))) {
+		listed := readProc(pid, "task/"+thread.Name()+"/children")
+		if id, _ := strconv.Atoi(thread.Name()); isAside(id) { // The thread may have got that task during the read.
+			continue
+		}
+		for word := range strings.FieldsSeq(string(listed)) {
 			if child, err := strconv.Atoi(word); err == nil {
 				children = append(children, child)
 			}

@@ -84,9 +84,8 @@ func (t *Tree) awaitStop() bool {
 	return err == nil && status.Stopped()
 }
 
-// Trace begins to trace a running tree, without interrupting it. It leaves out those children of the caller for which
-// isOwn returns false. It does nothing if the tree is traced already.
-func (t *Tree) Trace(o Observer, isOwn func(pid int) bool) {
+// Trace begins to trace a running tree, without interrupting it. It does nothing if the tree is traced already.
+func (t *Tree) Trace(o Observer) {
 	if t.tracer != nil {
 		return
 	}
@@ -94,9 +93,7 @@ func (t *Tree) Trace(o Observer, isOwn func(pid int) bool) {
 		// A process that is orphaned during the first pass becomes a child of the caller.
 		for range 2 {
 			for _, pid := range t.roots(childLister()) {
-				if pid == t.pid || isOwn(pid) {
-					r.attach(pid, false)
-				}
+				r.attach(pid, false)
 			}
 		}
 	})

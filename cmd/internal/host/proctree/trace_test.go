@@ -137,7 +137,7 @@ func TestTracedTreeCanBePausedAndSignaled(t *testing.T) {
 			t.Fatal("the paused script runs")
 		}
 	}
-	tree.Trace(&recorder{}, func(int) bool { return true })
+	tree.Trace(&recorder{})
 	_, err := tree.SignalAll(syscall.SIGCONT)
 	must.Do(t, err)
 	must.Await(t, time.Minute, "the script continues", isFile("alive"))

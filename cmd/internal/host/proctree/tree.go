@@ -128,7 +128,8 @@ func (t *Tree) noteExits(h harvest) {
 	for _, e := range h.exits {
 		t.noteExit(e)
 	}
-	t.Empty = h.isChildless || t.Exited && len(t.inherited) > 0 && t.hasNoRoots()
+	hasOtherChildren := len(t.inherited) > 0 || hasAside()
+	t.Empty = h.isChildless || t.Exited && hasOtherChildren && t.hasNoRoots()
 }
 
 func (t *Tree) noteExit(e exit) {

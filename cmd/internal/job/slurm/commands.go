@@ -59,7 +59,7 @@ func run(ctx context.Context, argv ...string) (string, error) {
 	// The first variables filter the results. With the last, scontrol writes files when it resizes a job.
 	cmd.Env = withoutPrefixes(os.Environ(), "SQUEUE_", "SINFO_", "SCANCEL_", "SLURM_JOBID=")
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &stdout, &stderr, time.Second
-	if err := cmd.Run(); err != nil && (stderr.Len() > 0 || cmd.Process == nil || ctx.Err() != nil) {
+	if err := proctree.RunAside(cmd); err != nil && (stderr.Len() > 0 || cmd.Process == nil || ctx.Err() != nil) {
 		return "", fmt.Errorf("%s %w: %w: %.200s", argv[0], errFailed, err, bytes.TrimSpace(stderr.Bytes()))
 	}
 	return stdout.String(), nil

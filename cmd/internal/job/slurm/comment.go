@@ -9,7 +9,7 @@ import (
 const commentPrefix = "rollcall: "
 
 // SetComment stores a text in the job's Comment, unless the user or the site has put another text there. It checks the
-// result, because the signals that end a job's command also reach the wrapper's own commands.
+// result, because Slurm's signals for the job can also reach the wrapper's own commands.
 func (j *Job) SetComment(ctx context.Context, text string) {
 	for range attemptsMax {
 		current, err := run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--format=%k")
