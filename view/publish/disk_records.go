@@ -59,7 +59,7 @@ type VirtualRecord struct {
 	Unusable bool       `json:"unusable,omitempty"` // whether that disk is missing, or the VM cannot start with it
 	// Lost is the serial number of the first disk that the VMs have run without, or 0 once an operator has dealt with that.
 	Lost uint32 `json:"lost,omitempty"`
-	// Shutdown is the number of seconds that the guests of these stopped VMs get to shut down.
+	// Shutdown is the number of seconds that the guests of these VMs get to shut down. It is 0 while they should run.
 	Shutdown uint32 `json:"shutdown,omitempty"`
 }
 

@@ -130,7 +130,7 @@ func (a *app) expectOutageCommand() *cobra.Command {
 		Short: "Announce network maintenance for some nodes or for all",
 		Long: `Announce that nodes may lose their network, starting now. Until the announcement ends, nothing
 irreversible is done to them: rollcall slurm sync does not set them DOWN, their VMs are not started
-elsewhere without their disks, and their removals do not count towards quarantine.
+elsewhere, and their removals do not count towards quarantine.
 
 Views, leases and fences work as usual. If a node is still out of the view when the announcement
 ends, its grace period starts then. To end it early, use rollcall expect clear --outage.`,

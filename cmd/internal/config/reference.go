@@ -268,11 +268,11 @@ var Keys = []Key{{
 		like a failed node, which suits programs that need a working daemon on every member.`},
 }, {
 	Name:    "grace_period",
-	Usage:   "`DURATION` that a node must be out of the view before its jobs are ended or its VMs start without their disks",
+	Usage:   "`DURATION` that a node must be out of the view before its jobs are ended or its VMs fail over",
 	field:   durationField(func(c *Config) *time.Duration { return &c.GracePeriod }, 0, view.MaxGracePeriod),
 	initial: view.DefaultGracePeriod,
 	doc: KeyDoc{Text: `How long a node must be out of the view before anything irreversible is done
-		to it, such as ending its Slurm jobs or restarting its VMs without their disks. It does not delay the view change. A
+		to it, such as ending its Slurm jobs or restarting its VMs elsewhere. It does not delay the view change. A
 		longer period lets work survive longer network outages, but delays recovery from real crashes. Use about twice the
 		longest outage that you expect.`},
 }, {

@@ -37,7 +37,8 @@ func recordsIn(t *virtual.Table, v *config.Virtual) publish.VirtualRecords {
 	var before virtual.Record
 	for c, m := range allVMs(t) {
 		r := t.RecordOf(c, m)
-		if m.Stopped && m.Failed.Hosts > 0 { // No operator has chosen the time, because the host has given the VM up.
+		// No operator has chosen a time for a VM that its host has given up, or that waits while a renamed host still runs it.
+		if (m.Stopped && m.Failed.Hosts > 0) || (!m.Stopped && m.Host == "") {
 			r.Shutdown = uint32((v.ShutdownTimeout + time.Second - 1) / time.Second)
 		}
 		if n := len(records); n > 0 && r == before && records[n-1].Last+1 == m.ID && records[n-1].NameOf(m.ID) == c.MachineName(m) {

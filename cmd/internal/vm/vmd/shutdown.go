@@ -61,10 +61,16 @@ func (rec *reconciler) shutdownLimit(p *pass, m *vm) time.Duration {
 		return rec.shutdownTimeout
 	case isRemoved:
 		return 0
-	case isOnlyCopy, slices.Contains(p.desired.Keep, m.report.ID): // Keep shows that no other host is known to have run it.
-		return time.Duration(r.Shutdown) * time.Second // It is 0 unless an operator has stopped the VM.
+	case isOnlyCopy, slices.Contains(p.desired.Keep, m.report.ID), hasNewestLocalDisk(m, r): // No other host is known to have run it.
+		return time.Duration(r.Shutdown) * time.Second // It is 0 while the VM should run on another host.
 	}
 	return 0 // The VM may already run elsewhere.
+}
+
+// hasNewestLocalDisk reports whether the disk in the VM's directory is the one that its record r shows, as on a renamed host.
+func hasNewestLocalDisk(m *vm, r *publish.VirtualRecord) bool {
+	l, _ := readLabel(filepath.Join(m.dir, diskFile))
+	return r.Serial > 0 && l.belongsTo(r) && !l.isOlderThan(r.Serial, r.Revision)
 }
 
 // awaitsShutdown reports whether a VM must keep running, because its guest has not used up the given time to shut down.

@@ -70,6 +70,8 @@ func TestGuestShutsDownUnlessItMayRunElsewhere(t *testing.T) {
 	stop := func(_ *diskHost, d *publish.HostedDocument) { d.Records[0].Shutdown = 60 }
 	remove := func(_ *diskHost, d *publish.HostedDocument) { d.Records[0].Cluster = "" }
 	rejoin := func(_ *diskHost, d *publish.HostedDocument) { d.Stay = unassigned(2).Stay }
+	record := func(_ *diskHost, d *publish.HostedDocument) { d.Records[0].Serial = 1 }
+	replace := func(_ *diskHost, d *publish.HostedDocument) { d.Records[0].Serial = 2 }
 	dropDisk := func(h *diskHost, _ *publish.HostedDocument) { must.Do(t, os.Remove(h.disk)) }
 	share := func(h *diskHost, _ *publish.HostedDocument) { must.Do(t, os.Rename(h.disk, h.vms[8].dir+"/"+seedFile)) }
 	for name, c := range map[string]struct {
@@ -79,7 +81,8 @@ func TestGuestShutsDownUnlessItMayRunElsewhere(t *testing.T) {
 		"stopped":                                {[]change{stop, keep}, true},
 		"powered off":                            {[]change{keep}, false},
 		"stopped while the host was away":        {[]change{stop, keep, rejoin}, true},
-		"stopped after it has run elsewhere":     {[]change{stop, rejoin}, false},
+		"stopped after it has run elsewhere":     {[]change{stop, replace, rejoin}, false},
+		"on a renamed host":                      {[]change{stop, record, rejoin}, true},
 		"stopped, shared, and the host was away": {[]change{stop, keep, share, rejoin}, true},
 		"started elsewhere":                      {[]change{keep, rejoin}, false},
 		"removed":                                {[]change{remove}, true},
