@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"rollcall/view/publish"
+
 	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/sdnotify"
 )
