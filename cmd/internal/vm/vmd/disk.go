@@ -89,7 +89,7 @@ func provideDisk(ctx context.Context, vmDir string, a *assignment, shared *share
 		return shared.path(vmDir), shared.provide(ctx, vmDir, a)
 	}
 	if !mayCreateDisk(a, info == nil && hadDisk(vmDir)) && !hasSharedDisk(a) {
-		return "", missingDisk(path)
+		return "", cmp.Or(retainedNear(vmDir).adviseRestore(a), missingDisk(path))
 	}
 	if hasSharedDisk(a) && !a.spec.ReplaceDisk {
 		return "", &unusableDiskError{problem: "its disk is on shared storage, but disks in [virtual] is not set"}
@@ -290,16 +290,24 @@ func (d *sharedDisks) checkIsNew(vmDir string, a *assignment, confirmed bool) er
 	return nil
 }
 
+// adviseRestore returns the error for a VM whose newest disk is among the retained disks, or nil if it is not.
+func (r retainedDisks) adviseRestore(a *assignment) error {
+	retained, _ := r.list(nil)
+	recorded := cmp.Or(a.spec.NewestDisk, &publish.VirtualDisk{})
+	for _, d := range retained {
+		isOwn := d.label != nil && d.MachineID == a.spec.ID && a.spec.Identity.Matches(d.label.Identity)
+		if isOwn && !d.label.isOlderThan(recorded.Serial, recorded.Revision) {
+			return &unusableDiskError{problem: "its newest disk is retained", remedy: "run rollcall vc disks restore " + d.Name, missing: true}
+		}
+	}
+	return nil
+}
+
 // explainMissing returns the error for a shared disk that is not at path. It searches the retained disks, because
 // the cluster may have forgotten the VM for a while, and the directories of other clusters, because it may have been renamed.
 func (d *sharedDisks) explainMissing(path string, a *assignment) error {
-	retained, _ := d.retained().list(nil)
-	recorded := cmp.Or(a.spec.NewestDisk, &publish.VirtualDisk{})
-	for _, r := range retained {
-		isOwn := r.label != nil && r.MachineID == a.spec.ID && a.spec.Identity.Matches(r.label.Identity)
-		if isOwn && !r.label.isOlderThan(recorded.Serial, recorded.Revision) {
-			return &unusableDiskError{problem: "its newest disk is retained", remedy: "run rollcall vc disks restore " + r.Name, missing: true}
-		}
+	if err := d.retained().adviseRestore(a); err != nil {
+		return err
 	}
 	clusters, _ := os.ReadDir(filepath.Dir(d.dir))
 	for _, c := range clusters {

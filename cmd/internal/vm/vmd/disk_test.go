@@ -106,6 +106,16 @@ func TestVMStartsOnlyWithItsNewestDisk(t *testing.T) {
 	}
 }
 
+// TestMissingDiskThatIsRetainedIsNamed covers a return to a table from before the VM was deleted.
+func TestMissingDiskThatIsRetainedIsNamed(t *testing.T) {
+	d := newRecordedDisk(t, filepath.Join(t.TempDir(), "db1.7", diskFile))
+	vmDir := filepath.Dir(d.path)
+	must.Do(t, retainedNear(vmDir).add(d.path, "db1.7"))
+	if _, err := provideDisk(t.Context(), vmDir, d.assignment, nil); err == nil || !strings.Contains(err.Error(), "rollcall vc disks restore db1.") {
+		t.Errorf("the start gives %v, want the advice to restore the disk", err)
+	}
+}
+
 func TestAcceptingCreatesNoDisk(t *testing.T) {
 	d := newRecordedDisk(t, filepath.Join(t.TempDir(), "db1.7", diskFile))
 	d.spec.AcceptDisk = true

@@ -12,10 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/view/publish"
-
 	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/sdnotify"
+	"rollcall/view/publish"
 )
 
 // powerButton is implemented by a runningVM whose guest can be asked to shut down.
