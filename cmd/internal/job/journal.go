@@ -246,10 +246,10 @@ func (c *costs) failed() []string { return slices.Concat(c.lost, c.awaited) }
 
 func (c *costs) summary(now time.Time) string {
 	c.endInterruption(now)
-	text := fmt.Sprintf("summary: lost nodes: %s; restarts: %d; interrupted for %v, not counting repeated work",
-		cmp.Or(hostlist.Fold(c.failed()), "none"), c.restarts, c.interrupted.Round(time.Second))
+	title := "summary"
 	if c.hasEarlierRun {
-		text += " and the runs before the last requeue"
+		title = "summary: the job was requeued after a loss; since then"
 	}
-	return text
+	return fmt.Sprintf("%s: lost nodes: %s; restarts: %d; interrupted for %v, not counting repeated work",
+		title, cmp.Or(hostlist.Fold(c.failed()), "none"), c.restarts, c.interrupted.Round(time.Second))
 }
