@@ -59,6 +59,16 @@ var jobMutants = []mutant{
 		check:   jobPolicyTest + "TestRanksSaveBeforeLossIsReported", breaks: "had saved",
 	},
 	{
+		name:    "a failed restart is reported while its ranks run",
+		patches: []patch{{jobPolicy + "restart.go", " || m.isAbandoned) &&", ") &&"}},
+		check:   jobPolicyTest + "TestRanksSaveBeforeFailedRestartIsReported", breaks: "had saved",
+	},
+	{
+		name:    "a launcher that reaches no scheduler ends its job",
+		patches: []patch{{jobPolicy + "verdict.go", "m.allocation.unanswered && m.IsBatchJob", "false"}},
+		check:   jobPolicyTest + "TestBatchJobRestartsOnlyWhenSchedulerAnswers", breaks: "may be cut off",
+	},
+	{
 		name:    "silence ends a job that cannot restart",
 		patches: []patch{{jobPolicy + "verdict.go", "return m.canRestart() && ", "return "}},
 		check:   jobPolicyTest + "TestJobThatCannotRestartOutlastsWhatSchedulerTolerates", breaks: "the job was harmed",

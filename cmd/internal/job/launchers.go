@@ -24,12 +24,11 @@ import (
 // itself must not have that variable, because a job that it submits would inherit it.
 const overlapPlaceholder = "ROLLCALL_JOB_OVERLAP=1"
 
-var (
-	// remoteShells lists the programs besides the launchers that run a command on another node.
-	remoteShells = []string{"ssh", "rsh", "pdsh", "clush"}
-	// untraceable lists the programs that fail below a tracer, because they trace or need privileges late in their run.
-	untraceable = []string{"apptainer", "singularity", "gdb", "strace", "ltrace"}
-)
+// anyHost stands for the hosts of a launcher that does not name them.
+const anyHost = ""
+
+// remoteShells lists the programs besides the launchers that run a command on another node.
+var remoteShells = []string{"ssh", "rsh", "pdsh", "clush"}
 
 // launcherWatch records what happens to the launchers of one start. It is a proctree.Observer, and is safe for
 // concurrent use. A remote shell counts as a launcher.
@@ -41,15 +40,14 @@ type launcherWatch struct {
 
 	mutex   sync.Mutex
 	running map[proctree.Process]*launcherRun
-	// failure describes the first launcher that has failed by itself, or whose result cannot be known. It is empty if
-	// there is none.
+	// failure describes the first launcher whose result cannot be known, or that has failed by itself in a restart. It is
+	// empty if there is none.
 	failure string
-	// isFailureProven is true once a launcher has failed by itself.
-	isFailureProven bool
 	// hasEnded is true once a launcher has succeeded, or was ended on purpose.
 	hasEnded bool
-	// hasUnfinished is true if a launcher has ended with a code other than 0 since the job last had all its nodes.
-	hasUnfinished bool
+	// unfinished holds the hosts of the launchers that have ended with a code other than 0 since the job last had all its
+	// nodes. The value is true if one of those launchers has failed by itself.
+	unfinished map[string]bool
 	// hasUnclear is true once a launcher has failed after a warning of the time limit, which may have been its answer.
 	hasUnclear bool
 }
@@ -57,7 +55,10 @@ type launcherWatch struct {
 // launcherRun is a launcher that has not ended.
 type launcherRun struct {
 	line    string
-	hasStep bool // hasStep is false for a remote shell.
+	hosts   []string // hosts lists the hosts that the launcher uses, or holds only anyHost.
+	hasStep bool     // hasStep is false for a remote shell.
+	// isOverdue is true if the launcher runs below a timeout(1) whose time is over.
+	isOverdue bool
 	// mayBeCanceled is true if the script has run scancel since the launcher began.
 	mayBeCanceled bool
 	// isWarned is true if the job has got a warning of its time limit since the launcher began.
@@ -65,7 +66,7 @@ type launcherRun struct {
 }
 
 func newLauncherWatch() *launcherWatch {
-	return &launcherWatch{running: map[proctree.Process]*launcherRun{}}
+	return &launcherWatch{running: map[proctree.Process]*launcherRun{}, unfinished: map[string]bool{}}
 }
 
 // Begin recognizes a launcher by the name of its file or by its first argument, so its directory does not matter.
@@ -76,6 +77,9 @@ func (l *launcherWatch) Begin(p proctree.Process, isNew bool) proctree.Interest 
 	names := []string{p.Name(), filepath.Base(argv[0])}
 	isOneOf := func(list ...string) bool { return slices.Contains(list, names[0]) || slices.Contains(list, names[1]) }
 	run := &launcherRun{line: fmt.Sprintf("%.200q", launch.Quote(argv)), hasStep: slices.ContainsFunc(names, launch.IsLauncher)}
+	if run.hosts = launch.NamedHosts(argv); run.hosts == nil {
+		run.hosts = []string{anyHost}
+	}
 	switch {
 	case run.hasStep && l.mustOverlap && isNew:
 		return l.overlap(p, run)
@@ -86,13 +90,39 @@ func (l *launcherWatch) Begin(p proctree.Process, isNew bool) proctree.Interest 
 		for _, other := range l.running {
 			other.mayBeCanceled = true
 		}
-	case isOneOf(untraceable...):
+	case isOneOf(launch.Untraceable...) && l.isRestart:
+		l.fail(fmt.Sprintf("the script's command %s may hide the failure of a launcher", run.line))
+		return proctree.Hold
+	case isOneOf(launch.Untraceable...): // A first start ends as the plain job does, unless it visibly runs a launcher there.
 		if slices.ContainsFunc(strings.Fields(strings.Join(argv[1:], " ")), launch.IsLauncher) {
 			l.fail(fmt.Sprintf("the script's command %s hides the result of a launcher", run.line))
 		}
 		return proctree.Ignore
 	}
 	return proctree.Follow
+}
+
+// Skip ends a restart before a privileged program that can run a launcher. Programs such as sendmail run none.
+func (l *launcherWatch) Skip(path string) (mustHold bool) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	mustHold = l.isRestart && slices.Contains(launch.Untraceable, filepath.Base(path))
+	if mustHold {
+		l.fail(fmt.Sprintf("the script's command %s may hide the failure of a launcher", filepath.Base(path)))
+	}
+	return mustHold
+}
+
+// Alarm marks the launchers that timeout(1) is about to end. They may be late only because the job has fewer nodes.
+func (l *launcherWatch) Alarm(p proctree.Process) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if p.Name() != "timeout" {
+		return
+	}
+	for launcher, run := range l.running {
+		run.isOverdue = run.isOverdue || launcher.DescendsFrom(p)
+	}
 }
 
 // overlap adapts a new launcher to an old step that still holds resources. Such a launcher waits for no other step, so
@@ -129,20 +159,28 @@ func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, wasSigna
 	if run == nil {
 		return false
 	}
-	l.hasUnfinished = l.hasUnfinished || status != 0
 	wasStepKilled := slices.Contains([]syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}, syscall.Signal(status.ExitStatus()-signalBase))
 	wasCanceled := run.mayBeCanceled && wasStepKilled
-	if status == 0 || wasSignaled || status.Signal() == syscall.SIGKILL || wasCanceled {
+	wasEnded := wasSignaled || status.Signal() == syscall.SIGKILL || wasCanceled
+	hasFailed := false
+	switch {
+	case status == 0:
 		l.hasEnded = true
 		return false
-	}
-	if run.isWarned { // The script must get the chance to submit its successor.
+	case wasEnded && !run.isOverdue:
+		l.hasEnded = true
+	case run.isWarned: // The script must get the chance to submit its successor.
 		l.hasUnclear = true
-		return false
+	default:
+		hasFailed = true
 	}
-	l.isFailureProven = true
-	l.fail(fmt.Sprintf("the script's command %s did not succeed", run.line))
-	return l.isRestart
+	for _, host := range run.hosts {
+		l.unfinished[host] = l.unfinished[host] || hasFailed
+	}
+	if hasFailed && l.isRestart {
+		l.fail(fmt.Sprintf("the script's command %s did not succeed", run.line))
+	}
+	return hasFailed && l.isRestart
 }
 
 // Miss counts a result that is not known as a failure.
@@ -169,16 +207,6 @@ func (l *launcherWatch) firstFailure() string {
 	return l.failure
 }
 
-// provesFailure returns the field isFailureProven. It accepts a nil receiver.
-func (l *launcherWatch) provesFailure() bool {
-	if l == nil {
-		return false
-	}
-	l.mutex.Lock()
-	defer l.mutex.Unlock()
-	return l.isFailureProven
-}
-
 // haveAllSucceeded reports whether the script has run launchers, and none of them has failed. The script's own failure
 // then has another cause than the restart. It accepts a nil receiver.
 func (l *launcherWatch) haveAllSucceeded() bool {
@@ -190,12 +218,32 @@ func (l *launcherWatch) haveAllSucceeded() bool {
 	return l.hasEnded && !l.hasUnclear && l.failure == ""
 }
 
-// haveAllFinished reports whether each launcher has exited with 0 since the job last had all its nodes. A launcher that
-// the script has ended, or has left running, may have waited for a missing node.
-func (l *launcherWatch) haveAllFinished() bool {
+// isUnclear returns the field hasUnclear. It accepts a nil receiver.
+func (l *launcherWatch) isUnclear() bool {
+	if l == nil {
+		return false
+	}
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	return len(l.running) == 0 && !l.hasUnfinished && l.failure == ""
+	return l.hasUnclear
+}
+
+// judge considers the launchers that have used a host for which isSteady is false, since the job last had all its nodes.
+// The first result is true unless each of them has exited with 0. A launcher that the script has ended, or has left
+// running, may have waited for a missing node. The second result is true if one of them has failed by itself.
+func (l *launcherWatch) judge(isSteady func(host string) bool) (isAffected, hidesFailure bool) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	isSuspect := func(host string) bool { return !isSteady(host) }
+	for _, run := range l.running {
+		isAffected = isAffected || slices.ContainsFunc(run.hosts, isSuspect)
+	}
+	for host, hasFailed := range l.unfinished {
+		if isSuspect(host) {
+			isAffected, hidesFailure = true, hidesFailure || hasFailed
+		}
+	}
+	return isAffected || l.failure != "", hidesFailure
 }
 
 // noteWarning records a warning of the time limit. It accepts a nil receiver.
@@ -214,7 +262,7 @@ func (l *launcherWatch) noteWarning() {
 func (l *launcherWatch) noteCompleteJob() {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	l.hasUnfinished = false
+	clear(l.unfinished)
 }
 
 // watchScript traces a whole script while a node may be missing, and decides on isAffected when the script has exited.
@@ -223,11 +271,13 @@ func (w *wrapper) watchScript() {
 		return
 	}
 	isComplete := w.cluster.reader.Valid() && !slices.ContainsFunc(w.released.exclude(w.planNodes), w.isOutOfView)
+	w.noteMissingNodes(isComplete)
 	switch {
 	case w.tree.Exited && w.launchers == nil:
 		w.isJudged, w.isAffected = true, !isComplete
 	case w.tree.Exited:
-		w.isJudged, w.isAffected = true, !w.launchers.haveAllFinished()
+		w.isJudged = true
+		w.isAffected, w.hidesFailure = w.launchers.judge(w.steadyHosts())
 	case isComplete && w.launchers == nil:
 	case isComplete && w.launchers.isRestart:
 		w.launchers.noteCompleteJob()
@@ -238,6 +288,32 @@ func (w *wrapper) watchScript() {
 		w.launchers = newLauncherWatch()
 		w.tree.Trace(w.launchers)
 	}
+}
+
+// noteMissingNodes updates the field missed.
+func (w *wrapper) noteMissingNodes(isComplete bool) {
+	if isComplete {
+		w.missed = nil
+		return
+	}
+	if w.missed == nil {
+		w.missed = map[int]bool{}
+	}
+	for _, i := range w.planNodes {
+		w.missed[i] = w.missed[i] || w.isOutOfView(i)
+	}
+}
+
+// steadyHosts returns a function that reports whether a name belongs to a node of the job that has not been missing.
+// Any other name may be an alias of a missing node. Without a valid view, no node is known to be steady.
+func (w *wrapper) steadyHosts() func(name string) bool {
+	steady := map[string]bool{}
+	for _, i := range w.planNodes {
+		if n := w.config.Nodes[i]; n.Watched && !w.missed[i] && w.cluster.reader.Valid() {
+			steady[n.Name], steady[w.slurmNames[i]] = true, true
+		}
+	}
+	return func(name string) bool { return name != anyHost && steady[name] }
 }
 
 // stopWatchingLaunchers lets a held launcher end. The wrapper calls it when it has told the command to end, so later

@@ -78,7 +78,11 @@ func TestRestartIsJudgedByItsLaunchers(t *testing.T) {
 		{script: "env -i $PWD/module/mpirun 'exit 1'", want: "stopped"},
 		{script: "(exec -a /opt/bin/mpiexec.hydra false)", want: "stopped"},
 		{script: "echo false | xargs sh -c 'srun $0; true'", want: "stopped"},
-		{script: "strace srun true", want: "failed, and continued"},
+		{script: "strace srun true", want: "stopped"},
+		{script: "srun true; strace ./run.sh", want: "stopped"},
+		{script: "timeout 600 srun true", want: "succeeded"},
+		{script: "timeout 0.5 srun 'sleep 600'", want: "stopped"},
+		{script: "timeout 600 srun ': >running; sleep 600' & " + awaitFile + "kill $!; wait", want: "succeeded"},
 		{script: "srun 'exit 137' & wait", want: "stopped"},
 		{script: "srun ': >running; until [ -e canceled ]; do sleep 0.01; done; exit 137' & " + awaitFile + "scancel; wait", want: "succeeded"},
 		{script: "srun ': >running; sleep 600' & " + awaitFile + "kill $!; wait", want: "succeeded"},
@@ -89,6 +93,15 @@ func TestRestartIsJudgedByItsLaunchers(t *testing.T) {
 	} {
 		if got := runRestart(t, c.script, c.mustOverlap); got != c.want {
 			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+func TestRestartEndsBeforePrivilegedProgramThatRunsCommands(t *testing.T) {
+	must.NeedRoot(t, "creates a program of another user")
+	for name, want := range map[string]string{"sg": "stopped", "sendmail": "succeeded"} {
+		if got := runRestart(t, "srun true; install -o 65534 -m 4755 /bin/true "+name+"; ./"+name, false); got != want {
+			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
 	}
 }
@@ -112,6 +125,8 @@ func TestLauncherIsSeenBelowAnyShell(t *testing.T) {
 func TestFirstStartIsJudgedByLaunchersDuringOutage(t *testing.T) {
 	const outage = ": >ready; until [ -e traced ]; do sleep 0.01; done; "
 	for script, want := range map[string]string{
+		outage + "(exec -a ssh false n1); true":                                  "finished",
+		outage + "(exec -a ssh false n2); true":                                  "failed",
 		"srun false; " + outage + "srun true":                                    "finished",
 		"srun '" + outage + "true'":                                              "finished",
 		"srun '" + outage + "false'; true":                                       "failed",
@@ -127,9 +142,9 @@ func TestFirstStartIsJudgedByLaunchersDuringOutage(t *testing.T) {
 			check(t, os.WriteFile("traced", nil, 0o600))
 			must.Await(t, time.Minute, "the script has exited", func() bool { w.tree.Reap(); return w.tree.Exited })
 			got := "unknown"
-			if l.haveAllFinished() {
+			if isAffected, hidesFailure := l.judge(func(host string) bool { return host == "n1" }); !isAffected {
 				got = "finished"
-			} else if l.provesFailure() {
+			} else if hidesFailure {
 				got = "failed"
 			}
 			if got != want || w.tree.Status != 0 {
@@ -142,7 +157,8 @@ func TestFirstStartIsJudgedByLaunchersDuringOutage(t *testing.T) {
 func TestUnknownResultFailsRestart(t *testing.T) {
 	l := newLauncherWatch()
 	l.Miss(errors.New("trace bash: operation not permitted"))
-	if restart := (&trial{launchers: l}); !restart.hasFailed() || l.haveAllFinished() || l.provesFailure() {
+	isAffected, hidesFailure := l.judge(func(string) bool { return true })
+	if restart := (&trial{launchers: l}); !restart.hasFailed() || !isAffected || hidesFailure {
 		t.Error("a result that is not known counts as a success, or as proof")
 	}
 }

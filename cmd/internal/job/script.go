@@ -27,18 +27,6 @@ func (w *wrapper) killScript() (pids []int, err error) {
 	return pids, err
 }
 
-// endScript ends a whole script after the loop has exited, and gives its traps the same time as after a loss. Slurm
-// cannot do that, because it may signal only the wrapper, and kills the script as soon as the wrapper has exited.
-func (w *wrapper) endScript() {
-	if !w.Script {
-		return
-	}
-	_, _ = w.signalAll(syscall.SIGTERM, syscall.SIGCONT) // Slurm ends what these signals miss.
-	for time.Sleep(time.Second); !w.tree.Empty && time.Now().Before(w.trapEnd); time.Sleep(100 * time.Millisecond) {
-		_, _ = w.signalAll(syscall.SIGKILL)
-	}
-}
-
 // isLauncher reports whether a process is a launcher such as srun or mpiexec.hydra, which can wait for a dead node.
 func isLauncher(p proctree.Process) bool {
 	return launch.IsLauncher(p.Title())

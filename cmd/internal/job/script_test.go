@@ -94,20 +94,6 @@ func TestTrapCanPrintThroughTee(t *testing.T) {
 	}
 }
 
-func TestTrapRunsBeforeFailedRestartIsRequeued(t *testing.T) {
-	fakeCommands(t, map[string]string{
-		"squeue":   `echo 'RUNNING 1 1 0 n1 n1'`,
-		"scontrol": `if [ "$1" = requeue ]; then [ ! -e unlocked ] || : >requeued; kill $PPID; fi`,
-	})
-	w := startScript(t, `trap ': >unlocked; exit' TERM; `+idle)
-	w.trial, w.log = &trial{failure: "srun has failed"}, newLogger(io.Discard)
-	defer w.log.flush()
-	w.config.Role, w.hasBatchHost, w.slurmNames = policy.Launcher, true, map[int]string{0: "n1"}
-	if !w.endFailedRestart() || !exists("requeued") {
-		t.Error("the job was not requeued after its trap")
-	}
-}
-
 // TestWarnedJobIsRequeuedUnlessItHasASuccessor loses a node after SIGTERM. A requeue beside the job that the script's
 // trap has submitted would run the work twice.
 func TestWarnedJobIsRequeuedUnlessItHasASuccessor(t *testing.T) {

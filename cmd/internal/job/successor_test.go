@@ -12,24 +12,25 @@ import (
 
 // TestWarnedRestartIsNotRequeuedBesideItsSuccessor ends a restarted script with 138, which is the code of a wait that
 // SIGUSR1 has interrupted. A job that got no warning, or has no successor, must still be requeued. So must a job
-// whose step was stuck, because it has not ended as an answer to the warning.
+// without a successor whose script hides that a launcher has failed after the warning.
 func TestWarnedRestartIsNotRequeuedBesideItsSuccessor(t *testing.T) {
 	for name, c := range map[string]struct {
-		line, failure      string
+		line, code         string
 		isWarned, requeues bool
 	}{
-		"successor":    {"ssh login sbatch next.sh", "", true, false},
-		"no successor": {"srun app", "", true, true},
-		"no warning":   {"ssh login sbatch next.sh", "", false, true},
-		"stuck step":   {"ssh login sbatch next.sh", "a step is stuck", true, true},
+		"successor":                     {"ssh login sbatch next.sh", "138", true, false},
+		"no successor":                  {"srun app", "138", true, true},
+		"no warning":                    {"ssh login sbatch next.sh", "138", false, true},
+		"hidden failure":                {"srun app", "0", true, true},
+		"hidden failure with successor": {"ssh login sbatch next.sh", "0", true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fakeCommands(t, map[string]string{
 				"squeue":   `case "$*" in *AllocSID*) ;; *) echo 'RUNNING 1 1 0 n1 n1' ;; esac`,
 				"scontrol": `if [ "$1" = requeue ]; then : >requeued; kill $PPID; else echo ` + c.line + `; fi`,
 			})
-			w := startScript(t, `trap 'exit 138' USR1; `+idle)
-			w.ctx, w.log, w.trial = t.Context(), newLogger(io.Discard), &trial{failure: c.failure}
+			w := startScript(t, `trap 'exit `+c.code+`' USR1; `+idle)
+			w.ctx, w.log, w.trial = t.Context(), newLogger(io.Discard), &trial{launchers: &launcherWatch{hasUnclear: c.code == "0"}}
 			w.config.Role, w.config.IsBatchJob, w.hasBatchHost, w.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
 			if c.isWarned {
 				w.forward(syscall.SIGUSR1)

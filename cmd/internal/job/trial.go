@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"rollcall/cmd/internal/host/interruptible"
@@ -148,15 +147,13 @@ func (s *setup) requeueAtTimeLimit(ctx context.Context) {
 // endFailedRestart requeues a job whose restarted command has failed. It reports whether the failure counts as a loss.
 func (w *wrapper) endFailedRestart() bool {
 	switch {
-	case w.trial.hasFailed():
-		w.log.printf("the restart has failed: %s", w.trial.cause())
-		w.endScript()
-		w.requeue()
-		_, _ = w.tree.SignalAll(syscall.SIGKILL) // Slurm ends what remains.
-		return true
-	case w.trial != nil && w.tree.Status != 0 && !w.trial.launchers.haveAllSucceeded() && !w.hasAnsweredWarning():
-		w.log.printf("the restarted command has failed")
-		return w.requeue()
+	case w.trial == nil, w.trial.launchers.haveAllSucceeded():
+		return false
+	case w.tree.Status == 0 && !w.trial.launchers.isUnclear():
+		return false
+	case w.hasAnsweredWarning(): // The successor does the rest of the work.
+		return false
 	}
-	return false
+	w.log.printf("the restarted command has failed")
+	return w.requeue()
 }

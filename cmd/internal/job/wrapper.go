@@ -42,8 +42,11 @@ type wrapper struct {
 	// isJudged is true once isAffected has its final value for the last start.
 	isJudged bool
 	// isAffected is true if a launcher of a whole script has not succeeded, and a missing node may be the cause.
-	isAffected bool
-	ending     *ending // ending is nil unless that signal has spared the launchers.
+	isAffected   bool
+	hidesFailure bool // hidesFailure is true if such a launcher has failed by itself.
+	// missed is true for the nodes that have been out of the view since the script last had all its nodes.
+	missed map[int]bool
+	ending *ending // ending is nil unless that signal has spared the launchers.
 	// hasGuardService is true while the loop of a launcher serves its guards.
 	hasGuardService bool
 	// rejoinGroup is nil unless the wrapper has left its process group to a running batch script.
@@ -210,10 +213,11 @@ func (w *wrapper) observe(in *policy.Input) {
 			w.tree.Untrace()
 		}
 		in.Process = policy.Process{Exited: w.tree.Exited, Failed: w.tree.Status != 0, Empty: w.tree.Empty, IsUnaffected: w.Script && !w.isAffected}
-		in.Process.HidesFailure = w.isAffected && w.launchers.provesFailure()
+		in.Process.HidesFailure = w.hidesFailure
 	}
 	if w.trial.hasFailed() && !in.Canceled {
 		in.Process.Exited, in.Process.Failed = true, true
+		in.Process.RestartFailure = w.trial.cause()
 	}
 }
 
@@ -310,7 +314,8 @@ func (w *wrapper) prepareCommand(ctx context.Context, p *policy.Plan) (command, 
 func (w *wrapper) startCommand(command, env []string, stdin uintptr) (err error) {
 	w.takeGroupBack()
 	w.tree.Untrace()
-	w.launchers, w.isJudged, w.isAffected = nil, false, false
+	w.launchers, w.missed = nil, nil
+	w.isJudged, w.isAffected, w.hidesFailure = false, false, false
 	if w.trial != nil && w.trial.launchers != nil {
 		w.launchers = w.trial.launchers
 		w.tree, err = proctree.StartTraced(command, env, stdin, w.launchers)

@@ -36,7 +36,13 @@ func TestJobIsJudgedByItsLaunchers(t *testing.T) {
 		"memory per CPU": {header + work + "srun --mem-per-cpu=$SLURM_MEM_PER_CPU true\n" + done, "COMPLETED 0: 2\n"},
 		"healthy last step": {header + "grep TracerPid /proc/$$/status | tr -d '\\t' >>results\n" +
 			idle + localStep + "true\n" + done, "COMPLETED 0: 3\nTracerPid:0\n"},
-		"failed last step": {header + idle + "sleep 0.5\n" + localStep + "test $SLURM_NNODES = 2 && " + done + "true", "COMPLETED 0: 2\n"},
+		"failure on another node": {header + idle + "sleep 0.5\n" + localStep + "false\n" + done, "COMPLETED 0: 3\n"},
+		"monitor on another node": {header + localStep + "sleep 600 &\n" + idle + "sleep 0.5; kill $!; wait\n" + done, "COMPLETED 0: 3\n"},
+		"expired timeout":         {header + work + "timeout 3 srun sleep 600\n" + done, "requeued"},
+		"hidden launcher":         {header + work + "env sg $(id -gn) -c 'srun false'\n" + done, "requeued"},
+		"saving ranks": {header + work + `srun sh -c 'trap "sleep 2; echo >>saved; exit" TERM; echo >>runs; sleep 600 & wait' &` +
+			"\nuntil [ $(cat runs | wc -l) = 2 ]; do sleep 0.1; done\n(exec -a ssh false)\n" + done, "requeued"},
+		"failed last step": {header + idle + "sleep 0.5\n" + "srun --overlap -N1 -n1 -x n03 test $SLURM_NNODES = 2 && " + done + "true", "COMPLETED 0: 2\n"},
 	}
 	running := map[string]*slurm{}
 	for name, c := range cases {
@@ -60,5 +66,8 @@ func TestJobIsJudgedByItsLaunchers(t *testing.T) {
 		if got != want || want == "requeued" && j.read("results") != "" {
 			t.Errorf("%s: got %q with the results %q, want %q", name, got, j.read("results"), want)
 		}
+	}
+	if saved := running["saving ranks"].read("saved"); saved != "\n\n" {
+		t.Errorf("%d of the 2 ranks of a failed restart have saved their state", len(saved))
 	}
 }

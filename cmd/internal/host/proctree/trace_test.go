@@ -38,6 +38,10 @@ func (r *recorder) End(_ Process, status unix.WaitStatus, wasSignaled bool) bool
 	return r.holds
 }
 
+func (r *recorder) Skip(string) bool { return false }
+
+func (r *recorder) Alarm(Process) {}
+
 func (r *recorder) Miss(err error) { r.add(err.Error()) }
 
 func (r *recorder) add(event string) {
@@ -163,4 +167,19 @@ func TestPrivilegedProgramStartsWithoutTracer(t *testing.T) {
 	if got, _ := os.ReadFile("untraced"); strings.Join(strings.Fields(string(got)), "") != "011" || r.list() != nil {
 		t.Errorf("got %q and the events %q, want only the first program traced", got, r.list())
 	}
+}
+
+// TestProgramWithLeakSanitizerSucceeds runs one such program before the trace begins, and one during the trace.
+func TestProgramWithLeakSanitizerSucceeds(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const source = `int main() { creat("running", 0600); while (access("traced", F_OK)) usleep(1000); }`
+	compile := exec.Command("cc", "-fsanitize=address", "-include", "fcntl.h", "-include", "unistd.h", "-x", "c", "-o", "program", "-")
+	compile.Stdin = strings.NewReader(source)
+	must.Need(t, "needs a C compiler", compile.Run())
+	tree := startTraced(t, `./program && ./program`, &recorder{})
+	must.Await(t, time.Minute, "the program runs", isFile("running"))
+	tree.Untrace()
+	tree.Trace(&recorder{})
+	must.Do(t, os.WriteFile("traced", nil, 0o600))
+	awaitExit(t, tree, 0)
 }

@@ -107,12 +107,17 @@ func currentCall(thread int) (number int, first, second uint64) {
 // isPrivileged reports whether executing a file would give the caller another user, another group or capabilities. It
 // returns false if the file system does not answer.
 func isPrivileged(path string) bool {
+	return unlessHung(func() bool { return grantsPrivileges(path) })
+}
+
+// unlessHung returns the result of a check, or false if the check waits for a file system that does not answer.
+func unlessHung(check func() bool) bool {
 	const timeout = 5 * time.Second
 	answer := make(chan bool, 1)
-	go func() { answer <- grantsPrivileges(path) }()
+	go func() { answer <- check() }()
 	select {
-	case isGranted := <-answer:
-		return isGranted
+	case result := <-answer:
+		return result
 	case <-time.After(timeout):
 		return false
 	}

@@ -133,6 +133,10 @@ func (r *tracer) attach(pid int, isNew bool) {
 	if tracerOf(pid) == r.thread { // A new child of a traced process waits in its first stop, which adopt handles.
 		return
 	}
+	if !isNew && tracesItself(pid) {
+		r.attachChildren(pid)
+		return
+	}
 	if err := ptrace(unix.PTRACE_SEIZE, pid, followOptions); err != nil {
 		if _, isAlive := readStat(pid); isAlive && (pid == r.root || r.observer.Begin(Process(pid), false) == Await) {
 			r.observer.Miss(fmt.Errorf("trace %s: %w", Process(pid).Name(), err))
@@ -195,6 +199,9 @@ func (r *tracer) handleStop(thread int, status unix.WaitStatus) {
 		if errno == 0 {
 			t.noteSignal(&info)
 		}
+		if s == unix.SIGALRM && t.awaited == nil {
+			r.observer.Alarm(Process(processOf(thread)))
+		}
 		deliver = s
 	}
 	switch { // A request fails only if the thread has been killed, and its exit then follows.
@@ -242,7 +249,10 @@ func (r *tracer) handleExec(pid int, t *task) bool {
 	if t.awaited == nil {
 		switch r.observer.Begin(Process(pid), true) {
 		case Follow:
-			return true
+			if !tracesItself(pid) {
+				return true
+			}
+			fallthrough
 		case Ignore:
 			r.detach(pid)
 			return false
@@ -277,7 +287,7 @@ func (r *tracer) end(a *awaited, status unix.WaitStatus) (mustHold bool) {
 	return r.observer.End(Process(a.pid), status, a.wasSignaled)
 }
 
-// handleCall runs at the entry and at the exit of a system call, and reports whether the thread is still traced.
+// handleCall runs at the entry and at the exit of a system call, and reports whether the tracer must let it continue.
 func (r *tracer) handleCall(thread int, t *task) bool {
 	t.isInCall = !t.isInCall
 	if !t.isInCall {
@@ -295,7 +305,9 @@ func (r *tracer) handleCall(thread int, t *task) bool {
 		if t.awaited != nil {
 			r.observer.Miss(fmt.Errorf("%s has executed a privileged program, which cannot be traced", Process(thread).Name()))
 		}
-		r.detach(thread)
+		if !r.observer.Skip(readPath(thread, first)) {
+			r.detach(thread)
+		}
 		return false
 	}
 	return true

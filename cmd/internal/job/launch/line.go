@@ -93,6 +93,10 @@ func (l *Line) CheckNodes(list Size) error {
 	return l.fits(list)
 }
 
+// Untraceable lists the programs that run other commands, and that fail below a tracer because they trace or need
+// privileges.
+var Untraceable = []string{"apptainer", "singularity", "gdb", "strace", "ltrace", "sudo", "su", "sg", "newgrp", "doas", "pkexec", "ksu"}
+
 // IsLauncher reports whether a program is a launcher that starts the ranks of all nodes.
 func IsLauncher(program string) bool {
 	return slices.Contains([]string{"srun", "mpirun", "mpiexec", "orterun", "prterun"}, nameOf(program))

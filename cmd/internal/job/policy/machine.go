@@ -42,6 +42,8 @@ type Machine struct {
 	verdict     verdict
 
 	confirmation confirmation
+	// isAbandoned is true once the wrapper ends the job because its restart has failed.
+	isAbandoned bool
 	// lapsedAt is the first step since which no view was valid, or never. Only reportLapse sets it.
 	lapsedAt        time.Duration
 	isLapseReported bool

@@ -118,8 +118,8 @@ func (m *Machine) awaitPlan() {
 		m.awaitLauncher()
 	case m.Role != Rank && !(l.last.Stopped && l.last.Restarts == m.plan.Restarts) && !m.reached(m.since+m.Fence()):
 		// The other wrappers may not have noticed the loss, so this one must not exit before it has notified them.
-	case (m.plan.Restarts == m.Restarts || l.ended) && !m.mayReportLoss():
-	case m.Restarts == 0:
+	case (m.plan.Restarts == m.Restarts || l.ended || m.isAbandoned) && !m.mayReportLoss():
+	case m.Restarts == 0, m.isAbandoned:
 		m.out.Exit = ExitLost
 	case m.plan.Restarts == m.Restarts:
 		m.giveUp(fmt.Sprintf("it has reached --restart %d", m.Restarts))

@@ -32,6 +32,10 @@ func (m *Machine) acceptResult(in Input) {
 	c.isWanted = m.Role == Launcher && m.isWatching() && !in.Process.Failed && !in.Canceled
 	isConfirmed := l.last.Confirm && l.shortfall < m.Term() && l.syncedAt-l.shortfall >= c.since
 	switch {
+	case in.Process.RestartFailure != "": // The remaining ranks get the same time as after a loss.
+		m.decidef("the restart has failed: %s", in.Process.RestartFailure)
+		m.isAbandoned = true
+		m.terminate()
 	case c.isWanted && l.stopping:
 		m.logf("the command has exited with 0, but guards have ended its ranks")
 		m.terminate()

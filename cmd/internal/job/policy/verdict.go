@@ -58,6 +58,8 @@ func (m *Machine) actsOnSilence(in Input) bool {
 		return true
 	case isVitalSilent: // Neither a restart nor the script can follow.
 		return false
+	case m.allocation.unanswered && m.IsBatchJob: // A restart needs the scheduler, and this node may be the one that is cut off.
+		return false
 	case m.allocation.isHandled:
 		return true
 	}

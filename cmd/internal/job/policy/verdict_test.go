@@ -262,3 +262,29 @@ func TestFinalJobPausesOnNodeThatSchedulerCannotReach(t *testing.T) {
 		return nil
 	}, withLongGrace, withFixedSize)
 }
+
+// TestRanksSaveBeforeFailedRestartIsReported fails a start while all its nodes are healthy.
+func TestRanksSaveBeforeFailedRestartIsReported(t *testing.T) {
+	playSome(t, Launcher, func(w *world) error {
+		w.wrappers[0].in.Process = Process{Exited: true, Failed: true, RestartFailure: "srun did not succeed"}
+		w.wakeSoon(w.wrappers[0])
+		if err := w.expectExit(ExitLost, giveUpTime+w.KillWait); err != nil || len(w.saved) == len(w.hosts) {
+			return err
+		}
+		return fmt.Errorf("the launcher has exited when only %v had saved", w.saved)
+	}, withFixedSize, withSlowRanks, func(w *world) { w.Restarts = 3 })
+}
+
+func TestBatchJobRestartsOnlyWhenSchedulerAnswers(t *testing.T) {
+	b := newBench(Launcher)
+	b.Scheduled, b.IsBatchJob, b.Restarts, b.VerdictTime = true, true, 1, time.Hour
+	b.allocation.Unanswered = true
+	b.show(1, 0, 1)
+	if b.run(time.Minute).Terminate {
+		t.Fatal("a launcher that may be cut off has ended its job")
+	}
+	b.allocation.Unanswered = false
+	if !b.run(time.Minute).Terminate {
+		t.Error("the job still waits after the scheduler has answered")
+	}
+}

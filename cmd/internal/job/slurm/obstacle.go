@@ -41,6 +41,17 @@ func (j *Job) Obstacle(ctx context.Context, isWhole bool) string {
 	case j.hasStepManager():
 		return "Slurm's step manager would keep using the lost nodes; to restart, put rollcall run in front of srun instead"
 	}
+	return hiddenLauncherObstacle(j.script(ctx).Script)
+}
+
+// hiddenLauncherObstacle finds a command at which the wrapper would give a restart up, so that the work before that
+// command would be done twice.
+func hiddenLauncherObstacle(script shell.Script) string {
+	for _, c := range script {
+		if c.Is(launch.Untraceable...) && !c.IsRemote {
+			return fmt.Sprintf("its script runs %s, which may hide the failure of a launcher; run that command with srun", c.Name())
+		}
+	}
 	return ""
 }
 

@@ -175,3 +175,17 @@ func TestWrapperInBackgroundEndsOnlyItsOwnStep(t *testing.T) {
 		t.Errorf("got %d, and %d without --no-kill", noKill, plain)
 	}
 }
+
+func TestScriptThatMayHideLauncherIsAnObstacle(t *testing.T) {
+	for text, want := range map[string]bool{
+		"srun app; apptainer exec plot.sif ./run.sh": true,
+		"sg project -c 'srun app'":                   true,
+		"srun apptainer exec app.sif app":            false,
+		"srun sh -c 'strace app'":                    false,
+		"echo sudo; srun app":                        false,
+	} {
+		if got := hiddenLauncherObstacle(shell.Parse(text)); (got != "") != want {
+			t.Errorf("%s: got the obstacle %q", text, got)
+		}
+	}
+}
