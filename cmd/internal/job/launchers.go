@@ -40,13 +40,13 @@ type launcherWatch struct {
 
 	mutex   sync.Mutex
 	running map[proctree.Process]*launcherRun
-	// failure describes the first launcher whose result cannot be known, or that has failed by itself in a restart. It is
-	// empty if there is none.
+	// failure describes the first launcher whose result cannot be known, or that has failed by itself in a restart. It
+	// is empty if there is none.
 	failure string
 	// hasEnded is true once a launcher has succeeded, or was ended on purpose.
 	hasEnded bool
-	// unfinished holds the hosts of the launchers that have ended with a code other than 0 since the job last had all its
-	// nodes. The value is true if one of those launchers has failed by itself.
+	// unfinished holds the hosts of the launchers that have ended with a code other than 0 since the job last had all
+	// its nodes. The value is true if one of those launchers has failed by itself.
 	unfinished map[string]bool
 	// hasUnclear is true once a launcher has failed after a warning of the time limit, which may have been its answer.
 	hasUnclear bool
@@ -228,9 +228,9 @@ func (l *launcherWatch) isUnclear() bool {
 	return l.hasUnclear
 }
 
-// judge considers the launchers that have used a host for which isSteady is false, since the job last had all its nodes.
-// The first result is true unless each of them has exited with 0. A launcher that the script has ended, or has left
-// running, may have waited for a missing node. The second result is true if one of them has failed by itself.
+// judge considers the launchers that have used a host for which isSteady is false, since the job last had all its
+// nodes. The first result is true unless each of them has exited with 0. A launcher that the script has ended, or has
+// left running, may have waited for a missing node. The second result is true if one of them has failed by itself.
 func (l *launcherWatch) judge(isSteady func(host string) bool) (isAffected, hidesFailure bool) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()

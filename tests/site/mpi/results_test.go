@@ -42,7 +42,8 @@ func TestJobIsJudgedByItsLaunchers(t *testing.T) {
 		"hidden launcher":         {header + work + "env sg $(id -gn) -c 'srun false'\n" + done, "requeued"},
 		"saving ranks": {header + work + `srun sh -c 'trap "sleep 2; echo >>saved; exit" TERM; echo >>runs; sleep 600 & wait' &` +
 			"\nuntil [ $(cat runs | wc -l) = 2 ]; do sleep 0.1; done\n(exec -a ssh false)\n" + done, "requeued"},
-		"failed last step": {header + idle + "sleep 0.5\n" + "srun --overlap -N1 -n1 -x n03 test $SLURM_NNODES = 2 && " + done + "true", "COMPLETED 0: 2\n"},
+		"failed last step": {header + idle + "sleep 0.5\nsrun --overlap -N1 -n1 -x n03 test $SLURM_NNODES = 2 && " + done + "true",
+			"COMPLETED 0: 2\n"},
 	}
 	running := map[string]*slurm{}
 	for name, c := range cases {

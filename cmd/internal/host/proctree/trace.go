@@ -40,8 +40,8 @@ type Observer interface {
 	// the signals that ask a program to end or to save its state. If End returns true for a failure, the process's parent
 	// does not learn of that failure until Untrace, unless the process was killed.
 	End(p Process, status unix.WaitStatus, wasSignaled bool) (mustHold bool)
-	// Skip is called before a process executes a privileged program, below which the tracer sees nothing. If Skip returns
-	// true, the program does not start until Untrace.
+	// Skip is called before a process executes a privileged program, below which the tracer sees nothing. If Skip
+	// returns true, the program does not start until Untrace.
 	Skip(path string) (mustHold bool)
 	// Alarm is called before a followed process gets SIGALRM.
 	Alarm(p Process)

@@ -202,8 +202,8 @@ type Process struct {
 	IsUnaffected bool
 	// HidesFailure is true if such a launcher is known to have failed, whatever the exit code of the command is.
 	HidesFailure bool
-	// RestartFailure says why a restart has failed although its processes may still run, or is empty. Exited and Failed are
-	// then true.
+	// RestartFailure says why a restart has failed although its processes may still run, or is empty. Exited and Failed
+	// are then true.
 	RestartFailure string
 }
 
