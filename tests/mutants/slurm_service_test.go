@@ -21,6 +21,11 @@ var serviceMutants = []mutant{
 		check:   serviceRulesTest + "TestJobsEndOnlyAfterRebootOrSiteGracePeriod", breaks: "a job that squeue hides",
 	},
 	{
+		name:    "the service ends the drain of an administrator",
+		patches: []patch{{serviceRules + "state.go", "	return isOurs", "	return isOurs || true"}},
+		check:   serviceRulesTest + "TestCordonLastsWhileNodeIsLost", breaks: "keep out",
+	},
+	{
 		name:    "the service requeues a plain job that has lost its batch host",
 		patches: []patch{{serviceJobs + "stranded.go", "if !script.Has(IsWrapper) {", "if false {"}},
 		check:   serviceJobsTest + "TestOnlyWrappedStrandedJobIsRequeued", breaks: "requeued the job",

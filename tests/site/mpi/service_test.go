@@ -24,8 +24,8 @@ func (s *slurm) startDefaultSync(env ...string) {
 func (s *slurm) expectKept(node string) {
 	s.Helper()
 	s.admin.expectOutput(node + ": gets no new jobs, but stays up for the jobs that it has (")
-	if shown := s.query("scontrol --all show node " + node); !strings.Contains(shown, "NOT_RESPONDING") || strings.Contains(shown, "State=DOWN") {
-		s.Fatalf("the node should only be marked as not responding:\n%s", shown)
+	if shown := s.query("scontrol --all show node " + node); !strings.Contains(shown, "+DRAIN") || strings.Contains(shown, "State=DOWN") {
+		s.Fatalf("the node should only be drained:\n%s", shown)
 	}
 }
 
@@ -43,9 +43,14 @@ func TestServiceEndsNoJobInOutage(t *testing.T) {
 		j.awaitTasks(1)
 	}
 	running["two nodes"].awaitGuards()
+	late := s.startJob("#!/bin/bash\n#SBATCH --nodes=2 --nodelist=n[01,03]\necho >blocked\n"+
+		"until [ -e cut ]; do sleep 0.1; done; srun -N1 -n1 -w n01 echo ran >results", "")
+	late.until("the job runs", func() bool { return late.read("blocked") != "" })
 	s.startDefaultSync()
 	must.Do(t, s.site.Cut(netlab.Closed, "n03"))
 	s.expectKept("n03")
+	must.Do(t, late.Write("cut", ""))
+	late.until("the first step of a job runs on its healthy node", func() bool { return late.read("results") != "" })
 	time.Sleep(3 * shortGrace)
 	must.Do(t, s.site.Heal("n03"))
 	must.Do(t, s.site.AwaitAllAlive())
@@ -55,6 +60,7 @@ func TestServiceEndsNoJobInOutage(t *testing.T) {
 			t.Errorf("%s: got %q", name, got)
 		}
 	}
+	s.until("the drain has ended", func() bool { return !strings.Contains(s.query("scontrol --all show node n03"), "DRAIN") })
 }
 
 // TestServiceSetsNodeDownWhenItsLastJobGivesItUp crashes two nodes of a job that restarts. A plain job also runs on one

@@ -24,8 +24,8 @@ func TestPlainJobGetsSlurmsOwnTimeout(t *testing.T) {
 
 	r.must(r.Cut(netlab.Closed, "n03"))
 	r.until("Slurm sets the node DOWN", func() bool { return r.inState("down") == "c3" })
-	if log := sync.output.String(); !strings.Contains(log, "NodeName=c3 State=NoResp") || strings.Contains(log, "State=DOWN") {
-		t.Fatalf("the service should only have marked the node, and logged:\n%s", log)
+	if log := sync.output.String(); !strings.Contains(log, "NodeName=c3 State=DRAIN") || strings.Contains(log, "State=DOWN") {
+		t.Fatalf("the service should only have drained the node, and logged:\n%s", log)
 	}
 	r.must(r.Heal("n03"))
 	r.until("the node is resumed", func() bool { return r.inState("down") == "" })

@@ -182,15 +182,25 @@ func (as *Assessment) updates(confirmed bool) []*update {
 	add := func(state, reason string, j *JudgedNode) {
 		i := slices.IndexFunc(list, func(u *update) bool { return u.state == state && u.reason == reason })
 		if i < 0 {
-			isLimited := (state == "DOWN" || state == "DRAIN") && !confirmed
+			isLimited := (j.Verdict == SetDown || j.Verdict == Drain) && !confirmed
 			i, list = len(list), append(list, &update{state: state, reason: reason, limited: isLimited})
 		}
 		list[i].nodes = append(list[i].nodes, j.Name)
 	}
-	// Slurm starts no job on a node with this mark, ends none, and clears the mark when the node responds.
-	for _, j := range slices.Concat(as.WithVerdict(Busy), as.WithVerdict(Held)) {
-		if !j.isNotResponding() {
-			add("NoResp", "", j)
+	for i := range as.Nodes {
+		switch j := &as.Nodes[i]; j.Verdict {
+		case Busy: // NoResp would block the first step of each job on the node for minutes, even a step on other nodes.
+			if !j.isCordoned() && j.flags()&draining == 0 && !j.keepsReason() {
+				add("DRAIN", as.removed.reasonFor(j, as.View).String(), j)
+			}
+		case Held: // Slurm starts no job on a node with this mark, and clears the mark when the node responds.
+			if !j.isCordoned() && !j.isNotResponding() {
+				add("NoResp", "", j)
+			}
+		case Fine, SlurmdAnswers, Degraded, HeldDrain:
+			if j.isCordoned() && j.flags()&down == 0 {
+				add("UNDRAIN", "", j)
+			}
 		}
 	}
 	for _, j := range as.WithVerdict(SetDown) {

@@ -105,12 +105,12 @@ func TestJobsEndOnlyAfterRebootOrSiteGracePeriod(t *testing.T) {
 		siteGrace *time.Duration
 		want      string
 	}{
-		"a job":                       {needed, away(view.Gone, time.Hour), nil, "NoResp"},
-		"no answer from squeue":       {nodeUse{}, away(view.Gone, time.Hour), nil, "NoResp"},
-		"a job that squeue hides":     {nodeUse{isKnown: true}, away(view.Gone, time.Hour), nil, "NoResp"},
+		"a job":                       {needed, away(view.Gone, time.Hour), nil, "DRAIN"},
+		"no answer from squeue":       {nodeUse{}, away(view.Gone, time.Hour), nil, "DRAIN"},
+		"a job that squeue hides":     {nodeUse{isKnown: true}, away(view.Gone, time.Hour), nil, "DRAIN"},
 		"a job that has given up":     {nodeUse{isKnown: true, hasOccupants: true}, away(view.Gone, time.Hour), nil, "DOWN"},
 		"a reboot":                    {needed, alive("0000000b"), nil, "DOWN"},
-		"within the site's period":    {needed, away(view.Gone, 30*time.Second), new(time.Minute), "NoResp"},
+		"within the site's period":    {needed, away(view.Gone, 30*time.Second), new(time.Minute), "DRAIN"},
 		"after the site's period":     {needed, away(view.Gone, 2*time.Minute), new(time.Minute), "DOWN"},
 		"within the cluster's period": {needed, away(view.Gone, time.Second), new(time.Minute), ""},
 	} {
@@ -126,6 +126,40 @@ func TestJobsEndOnlyAfterRebootOrSiteGracePeriod(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("%s: the node gets the state %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+// TestCordonLastsWhileNodeIsLost also checks that the service leaves the drain of an administrator alone.
+func TestCordonLastsWhileNodeIsLost(t *testing.T) {
+	ours := reason{epoch: 2, at: time.Now()}.String()
+	for _, c := range []struct {
+		member              view.State
+		state, reason, want string
+		hasJob              bool
+	}{
+		{view.Gone, "MIXED", "", "DRAIN", true},
+		{view.Gone, "MIXED+DRAIN", ours, "", true},
+		{view.Gone, "MIXED+DRAIN", "bad DIMM", "", true},
+		{view.Gone, "IDLE+DRAIN", ours, "DOWN", false},
+		{view.Gone, "DOWN+DRAIN", ours, "", false},
+		{view.Alive, "MIXED+DRAIN", ours, "UNDRAIN", true},
+		{view.Alive, "DOWN+DRAIN", ours, "RESUME", false},
+		{view.Alive, "MIXED+DRAIN", ours + "; keep out", "", true},
+		{view.Alive, "MIXED+DRAIN+REBOOT_REQUESTED", ours, "", true},
+	} {
+		known := facts{answers: map[string]probeResult{"n1": {answers: c.member == view.Alive}}, uses: map[string]nodeUse{"n1": {isKnown: true}}}
+		if c.hasJob {
+			known.uses["n1"] = nodeUse{isKnown: true, hasOccupants: true, neededBy: []string{"7"}}
+		}
+		d := &publish.Document{Members: []publish.Member{{Name: "n1", State: c.member}}}
+		d.Valid = true
+		got := ""
+		for _, u := range decide([]Node{{Name: "n1", State: c.state, Reason: c.reason}}, d, known, defaultLimits()).updates(false) {
+			got += u.state
+		}
+		if got != c.want {
+			t.Errorf("%+v: got %q", c, got)
 		}
 	}
 }

@@ -114,7 +114,7 @@ func (as *Assessment) match(nodes []Node, vms map[string]bool) {
 			j.MemberState, j.outage, j.expected, j.finding = m.State, m.Outage != nil, m.Expected != nil, m.Degraded
 			j.since = m.Since
 		}
-		if member != "" || n.downedByRollcall() || j.AbandonedVM {
+		if member != "" || n.downedByRollcall() || n.isCordoned() || j.AbandonedVM {
 			as.Nodes = append(as.Nodes, j)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// reason explains why Rollcall set a node DOWN. Its text is stored in the node's Reason field in Slurm, and is the only
-// record of which nodes Rollcall may resume.
+// reason explains why Rollcall set a node DOWN or cordoned it. Its text is stored in the node's Reason field in Slurm,
+// and is the only record of which nodes Rollcall may resume.
 //
 // The text is therefore a stored format. Releases 0.2 and 0.3 write and parse it too, so it must not change.
 // Only this file may format or parse a reason. The two forms are:

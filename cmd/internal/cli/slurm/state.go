@@ -44,12 +44,33 @@ func classify(word string) stateFlags {
 	return cmp.Or(stateWords[strings.TrimSuffix(word, "*")], unfamiliar)
 }
 
-// flags classifies the node's state.
+// flags classifies the node's state. It ignores a cordon, which takes the node out of use only while the node is lost.
 func (n *Node) flags() (u stateFlags) {
 	for word := range strings.SplitSeq(n.State, "+") {
 		u |= classify(word)
 	}
+	if u&draining != 0 && n.isCordoned() {
+		u &^= draining
+	}
 	return u
+}
+
+// isCordoned reports whether Rollcall has drained the node because it was lost while it had jobs, and whether nothing
+// else drains it. The node may also be DOWN, because it keeps its drain and its reason.
+func (n *Node) isCordoned() bool {
+	isDrained := false
+	for word := range strings.SplitSeq(n.State, "+") {
+		if strings.TrimSuffix(word, "*") == "DRAIN" {
+			isDrained = true
+		} else if classify(word) == draining {
+			return false
+		}
+	}
+	if !isDrained {
+		return false
+	}
+	_, isOurs := parseReason(n.Reason)
+	return isOurs
 }
 
 // unfamiliarWords returns the sorted words in the nodes' states that this release does not know.
