@@ -25,7 +25,8 @@ func TestJobIsJudgedByItsLaunchers(t *testing.T) {
 	line := documentedLine(t, wholeHeading)
 	cases := map[string]struct{ script, want string }{
 		"fixed size": {strings.Replace(header, "LINE", strings.Replace(line, " --min-nodes 2", "", 1), 1) + work + done, "requeued"},
-		"launcher from a module": {header + "mkdir -p module; ln -sf $(command -v mpiexec.mpich) module/mpirun; PATH=$PWD/module:$PATH\n" +
+		"launcher from a module": {header + "mkdir -p module; ln -sf $(command -v mpiexec.mpich) module/mpirun\n" +
+			"ln -sf $(command -v hydra_pmi_proxy) module; PATH=$PWD/module:$PATH\n" +
 			work + "mpirun -launcher fork -n 1 false\n" + done, "requeued"},
 		"absolute path": {header + work + "/usr/bin/srun false | cat\n" + done, "requeued"},
 		"absolute path, tcsh": {"#!/bin/tcsh\n" + options + documentedLine(t, cShellHeading) + "\n" +
