@@ -145,6 +145,8 @@ func TestCordonLastsWhileNodeIsLost(t *testing.T) {
 		{view.Gone, "DOWN+DRAIN", ours, "", false},
 		{view.Alive, "MIXED+DRAIN", ours, "UNDRAIN", true},
 		{view.Alive, "DOWN+DRAIN", ours, "RESUME", false},
+		{view.Alive, "DOWN+DRAIN", ours + " : Not responding : Node unexpectedly rebooted", "RESUME", false},
+		{view.Alive, "DOWN+DRAIN", ours + " : Not responding : bad DIMM", "", false},
 		{view.Alive, "MIXED+DRAIN", ours + "; keep out", "", true},
 		{view.Alive, "MIXED+DRAIN+REBOOT_REQUESTED", ours, "", true},
 	} {

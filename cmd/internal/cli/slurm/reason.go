@@ -57,7 +57,7 @@ var reasonPattern = regexp.MustCompile(`^rollcall: (?:(.+), gone since|gone by) 
 // parseReason parses a node's Reason, and reports whether Rollcall wrote it. Text before or after the reason makes it
 // foreign, which is how an administrator keeps a node DOWN.
 func parseReason(text string) (r reason, ok bool) {
-	m := reasonPattern.FindStringSubmatch(text)
+	m := reasonPattern.FindStringSubmatch(withoutSlurmCauses(text))
 	if m == nil {
 		return reason{}, false
 	}
@@ -83,8 +83,20 @@ var drainPattern = regexp.MustCompile(`^rollcall: .+, degraded since \d{4}-\d\d-
 
 // parseDrainReason reports whether drainReason wrote a node's Reason, and whether an operator confirmed that drain.
 func parseDrainReason(text string) (ours, confirmed bool) {
-	m := drainPattern.FindStringSubmatch(text)
+	m := drainPattern.FindStringSubmatch(withoutSlurmCauses(text))
 	return m != nil, m != nil && m[1] != ""
+}
+
+// withoutSlurmCauses removes the causes that Slurm 24.11 appends to an existing reason when it sets the node DOWN.
+func withoutSlurmCauses(text string) string {
+	for {
+		const separator = " : "
+		i := strings.LastIndex(text, separator)
+		if i < 0 || parseSlurmCause(text[i+len(separator):]) == otherCause {
+			return text
+		}
+		text = text[:i]
+	}
 }
 
 // slurmCause identifies a reason with which Slurm itself sets a node DOWN.
