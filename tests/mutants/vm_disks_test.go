@@ -58,7 +58,7 @@ var diskMutants = []mutant{
 	},
 	{
 		name:    "lost data expires",
-		patches: []patch{{vmd + "retained.go", `return r.Lost != 0 &&`, `return false &&`}},
+		patches: []patch{{vmd + "retained.go", `.Lost != 0 {`, `.Lost != 0 && false {`}},
 		check:   vmdTest + "TestDiskExpiresOnlyOnARecord", breaks: "its_data_is_lost",
 	},
 	{

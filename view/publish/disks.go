@@ -35,7 +35,7 @@ type RetentionReason string
 const (
 	RetainedReplaced RetentionReason = "replaced" // the VM has since run with a newer disk
 	RetainedRemoved  RetentionReason = "removed"  // the VM was removed
-	RetainedLost     RetentionReason = "lost"     // the VM has run without this data, and the loss is not dismissed
+	RetainedLost     RetentionReason = "lost"     // the VM has run without its data, and the loss is not dismissed
 	RetainedUnused   RetentionReason = "unused"   // the VM exists, and is not known to have a newer disk
 	RetainedUnknown  RetentionReason = "unknown"  // the cluster has no record of the VM
 )

@@ -26,7 +26,7 @@ func (a *app) vcDisksCommand() *cobra.Command {
 
   replaced  The VM has since run with a newer disk.
   removed   The VM was removed.
-  lost      The VM has run without this data, and the loss is not dismissed.
+  lost      The VM has run without its data, and the loss is not dismissed.
   unused    The VM exists, and is not known to have a newer disk.
   unknown   The cluster has no record of the VM.
 
@@ -40,9 +40,10 @@ expire after that time. -o wide adds each disk's path on its host, and -o nodese
 	restore := &cobra.Command{
 		Use:   "restore DISK",
 		Short: "Restart a VM with one of its retained disks",
-		Long: `Restart a VM with one of its retained disks. The VM is powered off, and starts on the host that
+		Long: `Restart a VM with one of its retained disks. The guest shuts down, and starts on the host that
 has the disk. The disk that it used until now is retained, so you can go back to it. With
---to, another VM gets the disk, for example a new one that replaces a removed VM.`,
+--to, another VM gets the disk, for example a new one that replaces a removed VM. If the guest
+needs more than 30 s to shut down, repeat the command.`,
 		Example:           "  rollcall vc disks restore db1.3f9a1c2e\n  rollcall vc disks restore db3.77c01b5d --to db1",
 		Args:              exactly(1),
 		ValidArgsFunction: positional(a.completeDisks),

@@ -74,8 +74,13 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	if movesAnywhere {
 		return s.moveAnywhere(ctx, in.Cluster.Top, order.Names, o.DryRun)
 	}
-	if err := s.checkBootFilesOnHosts(ctx, in.Cluster.Top, neededFiles(before, order.Spec)); err != nil || o.DryRun {
-		return err
+	for _, spec := range neededFiles(before, &order) {
+		if err := s.checkBootFilesOnHosts(ctx, in.Cluster.Top, &spec); err != nil {
+			return err
+		}
+	}
+	if o.DryRun {
+		return nil
 	}
 	if err := ctx.Err(); err != nil { // The operator has seen a failure, so the command must not take effect now.
 		return fmt.Errorf("the command was abandoned before it was submitted: %w", err)

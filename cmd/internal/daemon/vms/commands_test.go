@@ -168,6 +168,12 @@ func TestOnlyNewDisksNeedTheImage(t *testing.T) {
 			t.Errorf("with %d more VMs, the command gives %v; want a refusal for the image: %v", added, err, wantRefusal)
 		}
 	}
+	s.SetTable(s.Table().Place(nil)) // The VMs now wait for their hosts.
+	for _, o := range []virtual.Order{{Kind: virtual.OrderScale, Names: c.Name, Count: c.Count + 1}, {Kind: virtual.OrderAbandon, Names: "mpi1"}} {
+		if err := validateOrder(v, true, s.Table(), s.Installed().Cluster.Top, &o); err == nil || !strings.Contains(err.Error(), "removed.qcow2") {
+			t.Errorf("%s gives %v, want a refusal for the image", o.Kind, err)
+		}
+	}
 }
 
 func TestCommandIsRefusedIfNoHostHasItsFiles(t *testing.T) {

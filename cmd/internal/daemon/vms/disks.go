@@ -195,6 +195,9 @@ func (s *Hosting) restoreDisk(ctx context.Context, r publish.DiskRequest) error 
 	if err != nil {
 		return err
 	}
+	if err := s.shutDown(ctx, name); err != nil {
+		return fmt.Errorf("%w; %s is shutting down and no disk is lost: repeat the command", err, name)
+	}
 	if err := s.client.submit(ctx, &virtual.Order{Kind: virtual.OrderRestore, Names: name, To: r.Host}); err != nil {
 		return err
 	}
@@ -208,6 +211,17 @@ func (s *Hosting) restoreDisk(ctx context.Context, r publish.DiskRequest) error 
 		return fmt.Errorf("the disk is restored, but %s is still stopped: run rollcall vc start %[1]s: %w", name, err)
 	}
 	return nil
+}
+
+// shutDown stops a VM and waits until its guest has shut down, so that the disk which a restore displaces is clean.
+func (s *Hosting) shutDown(ctx context.Context, name string) error {
+	if _, m := s.Table().Machine(name); m != nil && !m.Stopped {
+		stop := virtual.Order{Kind: virtual.OrderStop, Names: name, Count: int(shutdownSeconds(&s.Config.Virtual))}
+		if err := s.client.submit(ctx, &stop); err != nil {
+			return err
+		}
+	}
+	return s.waitUntilReleased(ctx, name)
 }
 
 // checkRestore returns the name of the VM that should get a retained disk, or an error if a restore would fail or lose
@@ -241,10 +255,13 @@ func (s *Hosting) checkRestore(ctx context.Context, r *publish.DiskRequest) (nam
 	}
 	// The restore would start a second copy, because a tied guest stays on the network while its host is out of the view.
 	record := t.RecordOf(c, m)
-	mayStillRun := record.IsTied(c) && record.Disk.IsLocal() && m.Host == "" && m.Disk != "" && !m.Anew
+	mayStillRun := record.IsTied(c) && m.Host == "" && m.Disk != "" && !m.Anew
 	if mayStillRun && !isMember(in.Cluster.Top, m.Disk) {
-		return "", fmt.Errorf("%s may still run on %s, which is out of the view: bring that host back, or first run rollcall vc disks abandon %[1]s",
-			name, m.Disk)
+		remedy := "rollcall vc disks abandon"
+		if record.IsPortable(c) {
+			remedy = "rollcall vc move"
+		}
+		return "", fmt.Errorf("%s may still run on %s, which is out of the view: bring that host back, or first run %s %[1]s", name, m.Disk, remedy)
 	}
 	hosts := hostsIn(&s.Config.Virtual, in.Cluster.Top, t)
 	for i := 0; d.Shared && i < len(hosts) && !t.Accepts(name, r.Host, hosts); i++ {

@@ -3,9 +3,11 @@ package vms
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"rollcall/control"
 	"rollcall/control/virtual"
@@ -78,6 +80,22 @@ func TestRestoreCanBeRepeatedAfterAFailure(t *testing.T) {
 	must.Do(t, s.ChangeDisk(t.Context(), restoreMPI2))
 	if _, m := s.Table().Machine("mpi2"); m.Stopped || m.Host != "cn001" || m.Disk != "" {
 		t.Errorf("after the restore, the VM is %+v", m)
+	}
+}
+
+func TestRestoreShutsTheGuestDownFirst(t *testing.T) {
+	s, local, _ := withRetainedDisk(t)
+	s.Config.Virtual.ShutdownTimeout = time.Minute
+	local.changed = func(publish.DiskRequest) error { return nil }
+	var orders []string
+	apply := s.client.offer
+	s.client.offer = func(in control.HostInput) error {
+		orders = append(orders, fmt.Sprint(in.Virtual.Order.Kind, " ", in.Virtual.Order.Count))
+		return apply(in)
+	}
+	must.Do(t, s.ChangeDisk(t.Context(), restoreMPI2))
+	if want := []string{"stop 60", "restore 0", "start 0"}; !slices.Equal(orders, want) {
+		t.Errorf("the orders are %q, want %q", orders, want)
 	}
 }
 

@@ -39,7 +39,7 @@ func recordsIn(t *virtual.Table, v *config.Virtual) publish.VirtualRecords {
 		r := t.RecordOf(c, m)
 		// No operator has chosen a time for a VM that its host has given up, or that waits while a renamed host still runs it.
 		if (m.Stopped && m.Failed.Hosts > 0) || (!m.Stopped && m.Host == "") {
-			r.Shutdown = uint32((v.ShutdownTimeout + time.Second - 1) / time.Second)
+			r.Shutdown = shutdownSeconds(v)
 		}
 		if n := len(records); n > 0 && r == before && records[n-1].Last+1 == m.ID && records[n-1].NameOf(m.ID) == c.MachineName(m) {
 			records[n-1].Last = m.ID
@@ -54,6 +54,11 @@ func recordsIn(t *virtual.Table, v *config.Virtual) publish.VirtualRecords {
 	}
 	slices.SortFunc(records, func(a, b publish.VirtualRecord) int { return cmp.Compare(a.First, b.First) })
 	return records
+}
+
+// shutdownSeconds returns shutdown_timeout in whole seconds, rounded up.
+func shutdownSeconds(v *config.Virtual) uint32 {
+	return uint32((v.ShutdownTimeout + time.Second - 1) / time.Second)
 }
 
 // describeRecord adds a VM's record to its description.

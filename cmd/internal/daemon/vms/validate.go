@@ -40,26 +40,39 @@ func validateOrder(v *config.Virtual, isHost bool, t *virtual.Table, top *view.G
 		if o.Spec.SSHKeys != "" && o.Spec.Image == "" {
 			return fmt.Errorf("virtual cluster %s: an SSH key requires an image, because cloud-init installs it", o.Spec.Name)
 		}
-		if err := cmp.Or(checkBootFilesInTime(v.Images, isHost, neededFiles(t, o.Spec)), o.Spec.Fits(hostsIn(v, top, t))); err != nil {
+		if err := o.Spec.Fits(hostsIn(v, top, t)); err != nil {
+			return err
+		}
+	}
+	for _, spec := range neededFiles(t, o) {
+		if err := checkBootFilesInTime(v.Images, isHost, &spec); err != nil {
 			return err
 		}
 	}
 	return cmp.Or(next.Stays(&withNetwork, hostsIn(v, top, t)), next.Crowds(t, hostsIn(v, top, t)))
 }
 
-// neededFiles returns the spec without its image if applying it creates no disk from that image. Existing disks use their
-// kept images, so the original may be gone. spec may be nil.
-func neededFiles(t *virtual.Table, spec *virtual.Spec) *virtual.Spec {
-	if spec == nil {
-		return nil
+// neededFiles returns specs with the files that must exist for an order. They include an image only if the order creates
+// disks from it. Existing disks use their kept images, so the original may be gone.
+func neededFiles(t *virtual.Table, o *virtual.Order) (specs []virtual.Spec) {
+	if o.Spec != nil {
+		needed, c := *o.Spec, t.Cluster(o.Spec.Name)
+		if c != nil && c.Image == needed.Image && c.Disk == needed.Disk && needed.Count <= c.Count {
+			needed.Image = ""
+		}
+		return []virtual.Spec{needed}
 	}
-	c := t.Cluster(spec.Name)
-	if c == nil || c.Image != spec.Image || c.Disk != spec.Disk || spec.Count > c.Count {
-		return spec
+	for _, name := range o.About() {
+		c := t.Cluster(name)
+		if c == nil {
+			continue
+		}
+		grows := o.Kind == virtual.OrderScale && o.Count > c.Count
+		if grows || o.Kind == virtual.OrderAbandon {
+			specs = append(specs, virtual.Spec{Name: c.Name, Image: c.Image, Disk: c.Disk, Kernel: c.Kernel})
+		}
 	}
-	needed := *spec
-	needed.Image = ""
-	return &needed
+	return specs
 }
 
 // imagesTimeout limits how long a command waits for the image directory.
@@ -88,10 +101,10 @@ func checkBootFilesInTime(images string, isHost bool, s *virtual.Spec) error {
 		s.Name, images, imagesTimeout)
 }
 
-// checkBootFilesOnHosts returns an error if all hosts in the view reject the files of a spec, which may be nil. A VM
+// checkBootFilesOnHosts returns an error if all hosts in the view reject the files of a spec. A VM
 // host has checked its own files instead. A host that does not answer may have the files, so it lets the command pass.
 func (s *Hosting) checkBootFilesOnHosts(ctx context.Context, top *view.Group, spec *virtual.Spec) error {
-	if spec == nil || s.Config.VirtualHost() {
+	if s.Config.VirtualHost() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.ScopeNode].All)

@@ -36,7 +36,7 @@ func TestDiskExpiresOnlyOnARecord(t *testing.T) {
 			publish.VirtualRecord{Identity: testIdentity, Lost: 1}, publish.RetainedLost,
 		},
 		"a later disk is lost": {
-			publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 3, Lost: 2}, publish.RetainedReplaced,
+			publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 3, Lost: 2}, publish.RetainedLost,
 		},
 		"the newer disk is missing": {
 			publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 2, Unusable: true}, publish.RetainedUnused,

@@ -149,7 +149,8 @@ func (r retainedDisks) appendDisk(disks []retainedDisk, d publish.RetainedDisk, 
 	if l != nil {
 		d.Serial = l.Serial
 	}
-	if isObsolete(d.Reason) && holdsLostData(l, records.Find(d.MachineID)) {
+	// A loss protects all disks of its VM, because a cluster that has returned to an older table may not know which is lost.
+	if isObsolete(d.Reason) && records.Find(d.MachineID).Lost != 0 {
 		d.Reason = publish.RetainedLost
 	}
 	if isObsolete(d.Reason) && r.period != 0 {
@@ -173,12 +174,6 @@ func retentionReason(d *publish.RetainedDisk, l *diskLabel, records publish.Virt
 		return publish.RetainedReplaced
 	}
 	return publish.RetainedUnused
-}
-
-// holdsLostData reports whether the VM with the record r may have run without the data of the disk with the label l, and
-// no operator has dealt with that.
-func holdsLostData(l *diskLabel, r *publish.VirtualRecord) bool {
-	return r.Lost != 0 && l.Serial >= r.Lost
 }
 
 // isObsolete reports whether a disk that is retained for the given reason may expire (V5).
