@@ -58,7 +58,7 @@ var diskMutants = []mutant{
 	},
 	{
 		name:    "lost data expires",
-		patches: []patch{{vmd + "retained.go", `.Lost != 0 {`, `.Lost != 0 && false {`}},
+		patches: []patch{{vmd + "retained.go", `case record.Lost != 0:`, `case false:`}},
 		check:   vmdTest + "TestDiskExpiresOnlyOnARecord", breaks: "its_data_is_lost",
 	},
 	{

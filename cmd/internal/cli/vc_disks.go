@@ -42,8 +42,7 @@ expire after that time. -o wide adds each disk's path on its host, and -o nodese
 		Short: "Restart a VM with one of its retained disks",
 		Long: `Restart a VM with one of its retained disks. The guest shuts down, and starts on the host that
 has the disk. The disk that it used until now is retained, so you can go back to it. With
---to, another VM gets the disk, for example a new one that replaces a removed VM. If the guest
-needs more than 30 s to shut down, repeat the command.`,
+--to, another VM gets the disk, for example a new one that replaces a removed VM.`,
 		Example:           "  rollcall vc disks restore db1.3f9a1c2e\n  rollcall vc disks restore db3.77c01b5d --to db1",
 		Args:              exactly(1),
 		ValidArgsFunction: positional(a.completeDisks),
@@ -82,6 +81,7 @@ func (a *app) vcAbandonCommand() *cobra.Command {
 	c := a.vcNamesCommand("abandon", "Start waiting VMs without their data", "")
 	c.Long = `Start VMs from their image, without their data, if they wait for a disk or for its host. The
 command leaves other VMs alone. It deletes no disk, so you can restore an old one that turns up.
+If the image is gone, set another one with rollcall vc apply first.
 
 If the host is out of the view, you assert that it is off or cut off from the VMs' network.
 Otherwise two copies of a VM use one address, until that host rejoins and stops its copy.`
@@ -190,19 +190,41 @@ func (a *app) changeDisks(ctx context.Context, r publish.DiskRequest, names []st
 	return nil
 }
 
+// restoreAttempts lets a restore outlast the default time for a shutdown, although the daemon ends each request after 30 s.
+const restoreAttempts = 3
+
 func (a *app) changeDisk(ctx context.Context, r publish.DiskRequest, d *publish.RetainedDisk) error {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, diskTimeout))
-	defer cancel()
 	r.Host, r.Disk = d.Host, d.Name
-	if err := a.client().ChangeDisk(ctx, r); err != nil {
+	vm, err := cmp.Or(r.To, d.Machine), a.sendDiskRequest(ctx, r)
+	mayRepeat := r.Kind == publish.DiskRestore && a.timeout == 0
+	for attempt := 1; err != nil && mayRepeat && attempt < restoreAttempts && a.isShuttingDown(ctx, vm); attempt++ {
+		err = a.sendDiskRequest(ctx, r)
+	}
+	if err != nil {
 		return err
 	}
 	if r.Kind == publish.DiskRestore {
-		a.note("%s starts with the restored disk; rollcall vc disks lists the disk that it replaced", cmp.Or(r.To, d.Machine))
+		a.note("%s starts with the restored disk; rollcall vc disks lists the disk that it replaced", vm)
 	} else {
 		a.note("deleted %s on %s", d.Name, d.Host)
 	}
 	return nil
+}
+
+func (a *app) sendDiskRequest(ctx context.Context, r publish.DiskRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, diskTimeout))
+	defer cancel()
+	return a.client().ChangeDisk(ctx, r)
+}
+
+// isShuttingDown reports whether a VM is known to be stopped, but not yet released by its host.
+func (a *app) isShuttingDown(ctx context.Context, name string) bool {
+	d, err := a.virtual(ctx)
+	if err != nil {
+		return false
+	}
+	_, m := findVM(d, name)
+	return m != nil && m.Stopped && m.Host != ""
 }
 
 // completeDisks completes the names of retained disks.

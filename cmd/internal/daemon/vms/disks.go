@@ -198,6 +198,9 @@ func (s *Hosting) restoreDisk(ctx context.Context, r publish.DiskRequest) error 
 	if err := s.shutDown(ctx, name); err != nil {
 		return fmt.Errorf("%w; %s is shutting down and no disk is lost: repeat the command", err, name)
 	}
+	if _, err := s.checkRestore(ctx, &r); err != nil { // The VM's host may have left the view instead of releasing it.
+		return err
+	}
 	if err := s.client.submit(ctx, &virtual.Order{Kind: virtual.OrderRestore, Names: name, To: r.Host}); err != nil {
 		return err
 	}
@@ -261,7 +264,8 @@ func (s *Hosting) checkRestore(ctx context.Context, r *publish.DiskRequest) (nam
 		if record.IsPortable(c) {
 			remedy = "rollcall vc move"
 		}
-		return "", fmt.Errorf("%s may still run on %s, which is out of the view: bring that host back, or first run %s %[1]s", name, m.Disk, remedy)
+		return "", fmt.Errorf("%s may still run on %s, which is out of the view: bring that host back, "+
+			"or first start the VM if it is stopped, and run %s %[1]s", name, m.Disk, remedy)
 	}
 	hosts := hostsIn(&s.Config.Virtual, in.Cluster.Top, t)
 	for i := 0; d.Shared && i < len(hosts) && !t.Accepts(name, r.Host, hosts); i++ {

@@ -36,7 +36,7 @@ func TestDiskExpiresOnlyOnARecord(t *testing.T) {
 			publish.VirtualRecord{Identity: testIdentity, Lost: 1}, publish.RetainedLost,
 		},
 		"a later disk is lost": {
-			publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 3, Lost: 2}, publish.RetainedLost,
+			publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 3, Lost: 2}, publish.RetainedReplaced,
 		},
 		"the newer disk is missing": {
 			publish.VirtualRecord{Identity: testIdentity, Cluster: "mpi", Number: 2, Serial: 2, Unusable: true}, publish.RetainedUnused,
@@ -56,10 +56,11 @@ func TestDiskExpiresOnlyOnARecord(t *testing.T) {
 			}
 			desired.Records, desired.ExpireDisks = publish.VirtualRecords{c.record}, true
 			h.apply(desired)
-			if d := h.expectRetained("data")[0]; d.Reason != c.want || d.Expires.IsZero() == isObsolete(c.want) {
+			expires := isObsolete(c.want) && c.record.Lost == 0
+			if d := h.expectRetained("data")[0]; d.Reason != c.want || d.Expires.IsZero() == expires {
 				t.Errorf("the disk is listed as %+v, want the reason %s", d, c.want)
 			}
-			if h.expireDisks(desired, time.Now().AddDate(10, 0, 0)); isObsolete(c.want) {
+			if h.expireDisks(desired, time.Now().AddDate(10, 0, 0)); expires {
 				h.expectRetained()
 			} else {
 				h.expectRetained("data")

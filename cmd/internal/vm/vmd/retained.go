@@ -149,11 +149,15 @@ func (r retainedDisks) appendDisk(disks []retainedDisk, d publish.RetainedDisk, 
 	if l != nil {
 		d.Serial = l.Serial
 	}
-	// A loss protects all disks of its VM, because a cluster that has returned to an older table may not know which is lost.
-	if isObsolete(d.Reason) && records.Find(d.MachineID).Lost != 0 {
-		d.Reason = publish.RetainedLost
-	}
-	if isObsolete(d.Reason) && r.period != 0 {
+	// A loss keeps all disks of its VM from expiring, because a cluster that has returned to an older table may not know
+	// which one is lost.
+	switch record := records.Find(d.MachineID); {
+	case !isObsolete(d.Reason):
+	case record.Lost != 0:
+		if l.Serial >= record.Lost {
+			d.Reason = publish.RetainedLost
+		}
+	case r.period != 0:
 		// The clock may have been far behind when the disk became obsolete.
 		times := []time.Time{cmp.Or(l.Obsolete, time.Now().Truncate(time.Second)), d.Since, info.ModTime()}
 		d.Expires = slices.MaxFunc(times, time.Time.Compare).UTC().Add(r.period)
