@@ -82,15 +82,6 @@ func (r *jobRig) write(name, text string) {
 	r.must(os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o644))
 }
 
-func (r *jobRig) await(what string, ok func() bool) {
-	r.Helper()
-	for ctx := r.waitContext(); !ok(); time.Sleep(20 * time.Millisecond) {
-		if ctx.Err() != nil {
-			r.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
 // awaitSteps waits until each of the nodes has made n more steps with exactly these nodes as the job's list.
 func (r *jobRig) awaitSteps(n, restarts int, nodes ...string) {
 	r.Helper()

@@ -125,11 +125,25 @@ func (o *operator) takeSteps(heading string) {
 		case o.repair != nil && strings.Contains(strings.ToLower(text), "repair the"):
 			o.repair()
 		case strings.Contains(strings.ToLower(text), "boot the nodes"):
-			o.must(o.Boot(slices.DeleteFunc(slices.Clone(o.subject), func(name string) bool { return o.named(name).Daemon() == "running" })...))
+			o.bootSubject()
 		}
 		for _, command := range stepCommand.FindAllStringSubmatch(step, -1) {
 			o.perform(command[1], text, slices.Clone(o.placeOf(text)))
 		}
+	}
+}
+
+// bootSubject boots the nodes that are off, and waits until their daemons have read their files. The next step may
+// overwrite those files, and a daemon that read half of one would exit.
+func (o *operator) bootSubject() {
+	o.Helper()
+	off := slices.DeleteFunc(slices.Clone(o.subject), func(name string) bool { return o.named(name).Daemon() == "running" })
+	o.must(o.Boot(off...))
+	for _, name := range off {
+		o.await("the daemon of "+name+" answers", func() bool {
+			_, err := o.named(name).Client().Status(o.waitContext())
+			return err == nil
+		})
 	}
 }
 

@@ -258,6 +258,16 @@ func (r *rig) until(what string, names []string, ok func(cluster.NodeState) bool
 	r.must(r.watch.Until(r.waitContext(), what, names, func(_ string, s cluster.NodeState) bool { return ok(s) }))
 }
 
+// await polls until a condition holds.
+func (r *rig) await(what string, ok func() bool) {
+	r.Helper()
+	for ctx := r.waitContext(); !ok(); time.Sleep(20 * time.Millisecond) {
+		if ctx.Err() != nil {
+			r.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
 // without returns the names of all nodes except the given ones.
 func (r *rig) without(some ...string) []string { return cluster.Without(r.Names(), some...) }
 
