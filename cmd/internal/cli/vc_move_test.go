@@ -182,3 +182,16 @@ func TestLateReportOfSourceIsNoRestart(t *testing.T) {
 		t.Errorf("the guest counts as lost: %s", why)
 	}
 }
+
+func TestMoveWithoutHostFollowsTheMigration(t *testing.T) {
+	t.Parallel()
+	for want, change := range map[string]func(*publish.VirtualMachine){
+		"db1 is on cn002":             ending("cn002", publish.MigrationMoved, ""),
+		"db1 stays on cn001: no disk": ending("cn001", publish.MigrationStayed, "no disk"),
+	} {
+		_, socket := startMigratingDaemon(t, vmChanges{"move": change})
+		if r := invoke(t.Context(), socket, "vc", "move", "db1"); !strings.Contains(r.errors, want) {
+			t.Errorf("exit %d: %s\nwant: %s", r.code, r.errors, want)
+		}
+	}
+}
