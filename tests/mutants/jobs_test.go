@@ -6,6 +6,14 @@ const (
 	jobPolicyTest = "../cmd/internal/job/policy "
 )
 
+// These prefixes name the files and the tests of the wrapper, and of its tracer.
+const (
+	jobWrapper     = "../cmd/internal/job/"
+	jobWrapperTest = "../cmd/internal/job "
+	jobTracer      = "../cmd/internal/host/proctree/"
+	jobTracerTest  = "../cmd/internal/host/proctree "
+)
+
 // jobMutants disable the rules that give a job one list (J1), one copy (J2), and the outcome of a plain job (J5).
 var jobMutants = []mutant{
 	{
@@ -92,5 +100,20 @@ var jobMutants = []mutant{
 		name:    "a success counts although guards have ended the ranks",
 		patches: []patch{{jobPolicy + "result.go", "c.isWanted = m.Role == Launcher", "c.isWanted = false && m.Role == Launcher"}},
 		check:   jobPolicyTest + "TestJobWhoseRanksWereEndedNeverSucceeds", breaks: "the launcher has the exit 1",
+	},
+	{
+		name:    "a script may end its only launcher",
+		patches: []patch{{jobWrapper + "launchers.go", "case wasEnded && run.isDispensable():", "case wasEnded:"}},
+		check:   jobWrapperTest + "TestKilledLauncherOfRestartIsNoSuccess", breaks: "in doubt",
+	},
+	{
+		name:    "a script on a healthy node uses no other node",
+		patches: []patch{{jobWrapper + "reach.go", "hosts == nil || !staysThere && !isUnreachable", "hosts == nil || false && isUnreachable"}},
+		check:   jobWrapperTest + "TestOnlyEvidenceClearsFailedLauncher", breaks: "run.sh",
+	},
+	{
+		name:    "a shell with a preloaded sanitizer runs no launcher",
+		patches: []patch{{jobTracer + "sanitizer.go", "if isPreloaded || interest", "if interest"}},
+		check:   jobTracerTest + "TestPreloadedSanitizerHidesNoLauncher", breaks: "got the events []",
 	},
 }

@@ -24,9 +24,6 @@ import (
 // itself must not have that variable, because a job that it submits would inherit it.
 const overlapPlaceholder = "ROLLCALL_JOB_OVERLAP=1"
 
-// anyHost stands for the hosts of a launcher that does not name them.
-const anyHost = ""
-
 // remoteShells lists the programs besides the launchers that run a command on another node.
 var remoteShells = []string{"ssh", "rsh", "pdsh", "clush"}
 
@@ -43,11 +40,11 @@ type launcherWatch struct {
 	// failure describes the first launcher whose result cannot be known, or that has failed by itself in a restart. It
 	// is empty if there is none.
 	failure string
-	// hasEnded is true once a launcher has succeeded, or was ended on purpose.
+	// hasEnded is true once a launcher has succeeded, or was ended from outside the job.
 	hasEnded bool
-	// unfinished holds the hosts of the launchers that have ended with a code other than 0 since the job last had all
-	// its nodes. The value is true if one of those launchers has failed by itself.
-	unfinished map[string]bool
+	// unfinished holds the hosts of the launchers that have ended without their result since the job last had all its
+	// nodes. The value is true if one of those launchers has failed by itself.
+	unfinished map[destination]bool
 	// hasUnclear is true once a launcher has failed after a warning of the time limit, which may have been its answer.
 	hasUnclear bool
 }
@@ -55,8 +52,10 @@ type launcherWatch struct {
 // launcherRun is a launcher that has not ended.
 type launcherRun struct {
 	line    string
-	hosts   []string // hosts lists the hosts that the launcher uses, or holds only anyHost.
-	hasStep bool     // hasStep is false for a remote shell.
+	argv    []string
+	hasStep bool // hasStep is false for a remote shell.
+	// isCompanion is true if another launcher has succeeded while this one ran, as is usual for a monitor or a server.
+	isCompanion bool
 	// isOverdue is true if the launcher runs below a timeout(1) whose time is over.
 	isOverdue bool
 	// mayBeCanceled is true if the script has run scancel since the launcher began.
@@ -65,8 +64,12 @@ type launcherRun struct {
 	isWarned bool
 }
 
+// isDispensable reports whether the script may end the launcher, or leave it running, and still have all its results.
+// Any other launcher may have been cut short at a deadline that it missed only because the job has fewer nodes.
+func (r *launcherRun) isDispensable() bool { return r.isCompanion && !r.isOverdue }
+
 func newLauncherWatch() *launcherWatch {
-	return &launcherWatch{running: map[proctree.Process]*launcherRun{}, unfinished: map[string]bool{}}
+	return &launcherWatch{running: map[proctree.Process]*launcherRun{}, unfinished: map[destination]bool{}}
 }
 
 // Begin recognizes a launcher by the name of its file or by its first argument, so its directory does not matter.
@@ -76,10 +79,7 @@ func (l *launcherWatch) Begin(p proctree.Process, isNew bool) proctree.Interest 
 	argv := p.Arguments()
 	names := []string{p.Name(), filepath.Base(argv[0])}
 	isOneOf := func(list ...string) bool { return slices.Contains(list, names[0]) || slices.Contains(list, names[1]) }
-	run := &launcherRun{line: fmt.Sprintf("%.200q", launch.Quote(argv)), hasStep: slices.ContainsFunc(names, launch.IsLauncher)}
-	if run.hosts = launch.NamedHosts(argv); run.hosts == nil {
-		run.hosts = []string{anyHost}
-	}
+	run := &launcherRun{line: fmt.Sprintf("%.200q", launch.Quote(argv)), argv: argv, hasStep: slices.ContainsFunc(names, launch.IsLauncher)}
 	switch {
 	case run.hasStep && l.mustOverlap && isNew:
 		return l.overlap(p, run)
@@ -113,7 +113,7 @@ func (l *launcherWatch) Skip(path string) (mustHold bool) {
 	return mustHold
 }
 
-// Alarm marks the launchers that timeout(1) is about to end. They may be late only because the job has fewer nodes.
+// Alarm marks the launchers that timeout(1) is about to end. In a task farm, they would otherwise pass for companions.
 func (l *launcherWatch) Alarm(p proctree.Process) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -148,9 +148,9 @@ func (l *launcherWatch) overlap(p proctree.Process, run *launcherRun) proctree.I
 	return proctree.Await
 }
 
-// End holds a launcher that has failed in a restart. A launcher has not failed if it was ended on purpose, as a monitor
-// or a server is. Its exit code alone does not show that, because Slurm also kills a step whose rank has failed.
-func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, wasSignaled bool) (mustHold bool) {
+// End holds a launcher that has failed in a restart. A launcher has not failed if the script has ended it and can do
+// without it. Its exit code alone does not show who ended it, because Slurm also kills a step whose rank has failed.
+func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, sender proctree.Sender) (mustHold bool) {
 	const signalBase = 128
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -161,26 +161,40 @@ func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, wasSigna
 	}
 	wasStepKilled := slices.Contains([]syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}, syscall.Signal(status.ExitStatus()-signalBase))
 	wasCanceled := run.mayBeCanceled && wasStepKilled
-	wasEnded := wasSignaled || status.Signal() == syscall.SIGKILL || wasCanceled
+	wasEnded := sender != proctree.NoSender || status.Signal() == syscall.SIGKILL || wasCanceled
 	hasFailed := false
 	switch {
 	case status == 0:
 		l.hasEnded = true
+		if !wasEnded {
+			l.noteSuccess(run)
+		}
 		return false
-	case wasEnded && !run.isOverdue:
+	case wasEnded && run.isDispensable():
+		return false
+	case sender == proctree.OutsideSender: // The job's owner has asked for the end, as with scancel --full.
 		l.hasEnded = true
 	case run.isWarned: // The script must get the chance to submit its successor.
 		l.hasUnclear = true
+	case wasEnded && !run.isOverdue && !l.isRestart: // That is no proof of a failure, so the job can wait for its node.
 	default:
 		hasFailed = true
 	}
-	for _, host := range run.hosts {
-		l.unfinished[host] = l.unfinished[host] || hasFailed
+	for _, d := range destinationsOf(run.argv, status) {
+		l.unfinished[d] = l.unfinished[d] || hasFailed
 	}
 	if hasFailed && l.isRestart {
 		l.fail(fmt.Sprintf("the script's command %s did not succeed", run.line))
 	}
 	return hasFailed && l.isRestart
+}
+
+// noteSuccess makes the running launchers companions of one that has succeeded. A remote shell does that for no step,
+// because scripts use it to look after their main step.
+func (l *launcherWatch) noteSuccess(run *launcherRun) {
+	for _, other := range l.running {
+		other.isCompanion = other.isCompanion || run.hasStep || !other.hasStep
+	}
 }
 
 // Miss counts a result that is not known as a failure.
@@ -228,18 +242,19 @@ func (l *launcherWatch) isUnclear() bool {
 	return l.hasUnclear
 }
 
-// judge considers the launchers that have used a host for which isSteady is false, since the job last had all its
-// nodes. The first result is true unless each of them has exited with 0. A launcher that the script has ended, or has
-// left running, may have waited for a missing node. The second result is true if one of them has failed by itself.
-func (l *launcherWatch) judge(isSteady func(host string) bool) (isAffected, hidesFailure bool) {
+// judge considers the launchers that may have used a missing node since the job last had all its nodes. The first
+// result is true unless each of them has exited with 0, or is dispensable and was ended or left running. The second
+// result is true if one of them has failed by itself.
+func (l *launcherWatch) judge(nodes nodeStates) (isAffected, hidesFailure bool) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	isSuspect := func(host string) bool { return !isSteady(host) }
 	for _, run := range l.running {
-		isAffected = isAffected || slices.ContainsFunc(run.hosts, isSuspect)
+		if !run.isDispensable() && slices.ContainsFunc(destinationsOf(run.argv, 0), nodes.mayReachMissing) {
+			isAffected = true
+		}
 	}
-	for host, hasFailed := range l.unfinished {
-		if isSuspect(host) {
+	for d, hasFailed := range l.unfinished {
+		if nodes.mayReachMissing(d) {
 			isAffected, hidesFailure = true, hidesFailure || hasFailed
 		}
 	}
@@ -277,7 +292,7 @@ func (w *wrapper) watchScript() {
 		w.isJudged, w.isAffected = true, !isComplete
 	case w.tree.Exited:
 		w.isJudged = true
-		w.isAffected, w.hidesFailure = w.launchers.judge(w.steadyHosts())
+		w.isAffected, w.hidesFailure = w.launchers.judge(w.nodeStates())
 	case isComplete && w.launchers == nil:
 	case isComplete && w.launchers.isRestart:
 		w.launchers.noteCompleteJob()
@@ -302,18 +317,6 @@ func (w *wrapper) noteMissingNodes(isComplete bool) {
 	for _, i := range w.planNodes {
 		w.missed[i] = w.missed[i] || w.isOutOfView(i)
 	}
-}
-
-// steadyHosts returns a function that reports whether a name belongs to a node of the job that has not been missing.
-// Any other name may be an alias of a missing node. Without a valid view, no node is known to be steady.
-func (w *wrapper) steadyHosts() func(name string) bool {
-	steady := map[string]bool{}
-	for _, i := range w.planNodes {
-		if n := w.config.Nodes[i]; n.Watched && !w.missed[i] && w.cluster.reader.Valid() {
-			steady[n.Name], steady[w.slurmNames[i]] = true, true
-		}
-	}
-	return func(name string) bool { return name != anyHost && steady[name] }
 }
 
 // stopWatchingLaunchers lets a held launcher end. The wrapper calls it when it has told the command to end, so later

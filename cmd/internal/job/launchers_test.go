@@ -63,6 +63,9 @@ func runRestart(t *testing.T, script string, mustOverlap bool) (result string) {
 // awaitFile is the part of a script that waits until a launcher has created the file "running".
 const awaitFile = "until [ -e running ]; do sleep 0.01; done; "
 
+// monitor is the part of a script that starts a launcher which never ends by itself.
+const monitor = "srun ': >running; sleep 600' & " + awaitFile
+
 func TestRestartIsJudgedByItsLaunchers(t *testing.T) {
 	for _, c := range []struct {
 		script, want string
@@ -82,10 +85,15 @@ func TestRestartIsJudgedByItsLaunchers(t *testing.T) {
 		{script: "srun true; strace ./run.sh", want: "stopped"},
 		{script: "timeout 600 srun true", want: "succeeded"},
 		{script: "timeout 0.5 srun 'sleep 600'", want: "stopped"},
-		{script: "timeout 600 srun ': >running; sleep 600' & " + awaitFile + "kill $!; wait", want: "succeeded"},
+		{script: "timeout 3 srun ': >running; sleep 600' & " + awaitFile + "srun true; wait", want: "stopped"},
+		{script: "timeout 600 " + monitor + "srun true; kill $!; wait", want: "succeeded"},
 		{script: "srun 'exit 137' & wait", want: "stopped"},
-		{script: "srun ': >running; until [ -e canceled ]; do sleep 0.01; done; exit 137' & " + awaitFile + "scancel; wait", want: "succeeded"},
-		{script: "srun ': >running; sleep 600' & " + awaitFile + "kill $!; wait", want: "succeeded"},
+		{script: "srun ': >running; until [ -e canceled ]; do sleep 0.01; done; exit 137' & " + awaitFile +
+			"srun true; scancel; wait", want: "succeeded"},
+		{script: monitor + "srun true; kill $!; wait", want: "succeeded"},
+		{script: monitor + "srun true; kill -KILL $!; wait", want: "succeeded"},
+		{script: "srun true; " + monitor + "pid=$!; (sleep 0.1; kill $pid) & wait", want: "stopped"},
+		{script: monitor + "ssh n2 true; kill $!; wait", want: "stopped"},
 		{script: "srun true; srun ': >warned; while [ -e warned ]; do sleep 0.01; done; exit 99'", want: "in doubt"},
 		{script: `[ "$SLURM_OVERLAP$SLURM_MEM_PER_CPU" = 100 ] && srun true &&
 			srun '[ "$SLURM_OVERLAP,$SLURM_MEM_PER_CPU,$SLURM_MEM_PER_NODE" = 1,,0 ]'`, mustOverlap: true, want: "succeeded"},
@@ -94,6 +102,14 @@ func TestRestartIsJudgedByItsLaunchers(t *testing.T) {
 		if got := runRestart(t, c.script, c.mustOverlap); got != c.want {
 			t.Errorf("%+v: got %q", c, got)
 		}
+	}
+}
+
+// TestKilledLauncherOfRestartIsNoSuccess kills the only launcher as Python's subprocess.run does after its timeout.
+// The script may continue, because no tracer can hold a process that SIGKILL has ended.
+func TestKilledLauncherOfRestartIsNoSuccess(t *testing.T) {
+	if got := runRestart(t, monitor+"kill -KILL $!; wait", false); got != "stopped" && got != "failed, and continued" {
+		t.Errorf("got %q", got)
 	}
 }
 
@@ -125,14 +141,19 @@ func TestLauncherIsSeenBelowAnyShell(t *testing.T) {
 func TestFirstStartIsJudgedByLaunchersDuringOutage(t *testing.T) {
 	const outage = ": >ready; until [ -e traced ]; do sleep 0.01; done; "
 	for script, want := range map[string]string{
-		outage + "(exec -a ssh false n1); true":                                  "finished",
-		outage + "(exec -a ssh false n2); true":                                  "failed",
-		"srun false; " + outage + "srun true":                                    "finished",
-		"srun '" + outage + "true'":                                              "finished",
-		"srun '" + outage + "false'; true":                                       "failed",
-		outage + "module/mpirun false | cat":                                     "failed",
-		"(srun ': >running; sleep 600' &); " + outage + awaitFile:                "unknown",
-		outage + "srun ': >running; sleep 600' & " + awaitFile + "kill $!; wait": "unknown",
+		outage + "(exec -a ssh false n1 rm x); true":                "finished",
+		outage + "(exec -a ssh false n1 ./run.sh); true":            "failed",
+		outage + "(exec -a srun false -N1 -w n1 ./driver.sh); true": "failed",
+		outage + "(exec -a ssh false login sbatch next.sh); true":   "finished",
+		outage + monitor + "srun true; kill $!; wait":               "finished",
+		monitor + outage + "srun true":                              "finished",
+		outage + "(exec -a ssh false n2 rm x); true":                "failed",
+		"srun false; " + outage + "srun true":                       "finished",
+		"srun '" + outage + "true'":                                 "finished",
+		"srun '" + outage + "false'; true":                          "failed",
+		outage + "module/mpirun false | cat":                        "failed",
+		"(srun ': >running; sleep 600' &); " + outage + awaitFile:   "unknown",
+		outage + monitor + "kill $!; wait":                          "unknown",
 	} {
 		t.Run(script, func(t *testing.T) {
 			fakeLaunchers(t)
@@ -142,7 +163,7 @@ func TestFirstStartIsJudgedByLaunchersDuringOutage(t *testing.T) {
 			check(t, os.WriteFile("traced", nil, 0o600))
 			must.Await(t, time.Minute, "the script has exited", func() bool { w.tree.Reap(); return w.tree.Exited })
 			got := "unknown"
-			if isAffected, hidesFailure := l.judge(func(host string) bool { return host == "n1" }); !isAffected {
+			if isAffected, hidesFailure := l.judge(nodeStates{"n1": true, "n2": false}); !isAffected {
 				got = "finished"
 			} else if hidesFailure {
 				got = "failed"
@@ -154,10 +175,19 @@ func TestFirstStartIsJudgedByLaunchersDuringOutage(t *testing.T) {
 	}
 }
 
+// TestRestartThatItsOwnerEndsHasNotFailed guards a job that scancel --full --signal=TERM stops from being requeued.
+func TestRestartThatItsOwnerEndsHasNotFailed(t *testing.T) {
+	l := newLauncherWatch()
+	l.isRestart, l.running[1] = true, &launcherRun{argv: []string{"srun", "app"}, hasStep: true}
+	if mustHold := l.End(1, unix.WaitStatus(syscall.SIGTERM), proctree.OutsideSender); mustHold || !l.haveAllSucceeded() {
+		t.Errorf("the restart has failed: %s", l.firstFailure())
+	}
+}
+
 func TestUnknownResultFailsRestart(t *testing.T) {
 	l := newLauncherWatch()
 	l.Miss(errors.New("trace bash: operation not permitted"))
-	isAffected, hidesFailure := l.judge(func(string) bool { return true })
+	isAffected, hidesFailure := l.judge(nodeStates{})
 	if restart := (&trial{launchers: l}); !restart.hasFailed() || !isAffected || hidesFailure {
 		t.Error("a result that is not known counts as a success, or as proof")
 	}

@@ -32,8 +32,15 @@ func TestJobIsJudgedByItsLaunchers(t *testing.T) {
 		"absolute path, tcsh": {"#!/bin/tcsh\n" + options + documentedLine(t, cShellHeading) + "\n" +
 			work + "/usr/bin/srun false\n" + done, "requeued"},
 		"killed rank": {header + work + "srun sh -c 'kill -KILL $$' &\nwait\n" + done, "requeued"},
-		"stopped monitor": {header + work + localStep + "sh -c ': >running; exec sleep 600' &\n" +
-			"until [ -e running ]; do sleep 0.1; done; kill $!; wait\n" + done, "COMPLETED 0: 2\n"},
+		// This script has no old step, beside which Slurm 22.05 would allow only one new step at a time.
+		"stopped monitor": {header + "[ $SLURM_NNODES = 2 ] || { echo >blocked; sleep 600; }\n" +
+			localStep + "sh -c ': >running; exec sleep 600' &\n" +
+			"until [ -e running ]; do sleep 0.1; done; " + localStep + "true; kill $!; wait\n" + done, "COMPLETED 0: 2\n"},
+		"watchdog": {header + work + "srun sleep 600 & pid=$!\n(sleep 3; kill $pid) &\nwait\n" + done, "requeued"},
+		"monitor on any node": {header + "[ $SLURM_NNODES = 2 ] || srun --overlap -N1 -n1 sh -c ': >running; exec sleep 600' &\n" +
+			"until [ -e running ]; do sleep 0.1; done\n" + idle + "sleep 0.5\n" + localStep + "true; kill $!; wait\n" + done, "COMPLETED 0: 3\n"},
+		"failed driver": {header + idle + "sleep 0.5\n" + localStep + "sh -c 'exit '$((SLURM_NNODES - 2)) &&\n" +
+			done + "true", "COMPLETED 0: 2\n"},
 		"memory per CPU": {header + work + "srun --mem-per-cpu=$SLURM_MEM_PER_CPU true\n" + done, "COMPLETED 0: 2\n"},
 		"healthy last step": {header + "grep TracerPid /proc/$$/status | tr -d '\\t' >>results\n" +
 			idle + localStep + "true\n" + done, "COMPLETED 0: 3\nTracerPid:0\n"},

@@ -31,15 +31,27 @@ const (
 	Hold
 )
 
+// Sender says where a process has got a signal from that asks it to end or to save its state. SIGKILL does not count,
+// because no tracer sees that signal. If there are several senders, the largest value applies.
+type Sender int
+
+const (
+	// NoSender means that no other process has sent such a signal.
+	NoSender Sender = iota
+	// InsideSender is the caller or one of its descendants.
+	InsideSender
+	// OutsideSender is any other process, such as the scheduler's daemon.
+	OutsideSender
+)
+
 // Observer receives the events of a traced tree. Its methods are called one at a time, from a goroutine of the tracer.
 type Observer interface {
 	// Begin is called for each program that runs when the trace begins, and for each later one. If isNew is true, the
 	// program has not executed an instruction yet.
 	Begin(p Process, isNew bool) Interest
-	// End is called once for each awaited process. The argument wasSignaled is true if another process has sent it one of
-	// the signals that ask a program to end or to save its state. If End returns true for a failure, the process's parent
-	// does not learn of that failure until Untrace, unless the process was killed.
-	End(p Process, status unix.WaitStatus, wasSignaled bool) (mustHold bool)
+	// End is called once for each awaited process. If End returns true for a failure, the process's parent does not
+	// learn of that failure until Untrace, unless the process was killed.
+	End(p Process, status unix.WaitStatus, sender Sender) (mustHold bool)
 	// Skip is called before a process executes a privileged program, below which the tracer sees nothing. If Skip
 	// returns true, the program does not start until Untrace.
 	Skip(path string) (mustHold bool)
@@ -89,7 +101,8 @@ func (t *Tree) awaitStop() bool {
 	return err == nil && status.Stopped()
 }
 
-// Trace begins to trace a running tree, without interrupting it. It does nothing if the tree is traced already.
+// Trace begins to trace a running tree. It interrupts no system call, except for an awaited process's wait for a signal.
+// It does nothing if the tree is traced already.
 func (t *Tree) Trace(o Observer) {
 	if t.tracer != nil {
 		return

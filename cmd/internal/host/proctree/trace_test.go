@@ -33,8 +33,8 @@ func (r *recorder) Begin(p Process, _ bool) Interest {
 	return Follow
 }
 
-func (r *recorder) End(_ Process, status unix.WaitStatus, wasSignaled bool) bool {
-	r.add(fmt.Sprint(status.ExitStatus(), wasSignaled))
+func (r *recorder) End(_ Process, status unix.WaitStatus, sender Sender) bool {
+	r.add(fmt.Sprint(status.ExitStatus(), sender != NoSender))
 	return r.holds
 }
 
@@ -182,4 +182,67 @@ func TestProgramWithLeakSanitizerSucceeds(t *testing.T) {
 	tree.Trace(&recorder{})
 	must.Do(t, os.WriteFile("traced", nil, 0o600))
 	awaitExit(t, tree, 0)
+}
+
+// TestPreloadedSanitizerHidesNoLauncher preloads a library that does not exist, of which the loader only warns.
+func TestPreloadedSanitizerHidesNoLauncher(t *testing.T) {
+	const script = `export LD_PRELOAD=/missing/libasan.so; bash -c "(exec -a launcher sh -c 'exit 3'); true" 2>/dev/null; true`
+	for options, want := range map[string]string{"": "trace bash: it has LeakSanitizer", "detect_leaks=0": "3 false"} {
+		t.Run(options, func(t *testing.T) {
+			t.Setenv("ASAN_OPTIONS", options)
+			r := &recorder{}
+			awaitExit(t, startTraced(t, script, r), 0)
+			if got := r.list(); len(got) != 1 || !strings.HasPrefix(got[0], want) {
+				t.Errorf("ASAN_OPTIONS=%s: got the events %q, want %q", options, got, want)
+			}
+		})
+	}
+}
+
+func TestRunningLauncherWithSanitizerIsReported(t *testing.T) {
+	t.Chdir(t.TempDir())
+	tree := startTraced(t, `mkfifo idle; export LD_PRELOAD=/missing/libasan.so
+		(exec -a launcher sh -c ': >running; read x <>idle' 2>/dev/null); true`, &recorder{})
+	must.Await(t, time.Minute, "the launcher runs", isFile("running"))
+	tree.Untrace()
+	r := &recorder{}
+	if tree.Trace(r); r.list() == nil {
+		t.Error("the tracer has skipped the launcher without a report")
+	}
+}
+
+// TestTracerSeesSignalForEarlierSigwait begins the trace while a thread waits for a signal, as in a running srun.
+func TestTracerSeesSignalForEarlierSigwait(t *testing.T) {
+	_, err := LookPath("/usr/bin/python3")
+	must.Need(t, "needs python3", err)
+	t.Chdir(t.TempDir())
+	must.Do(t, os.WriteFile("wait.py", []byte(`import signal, sys, threading, time
+signal.pthread_sigmask(signal.SIG_BLOCK, [15])
+thread = threading.Thread(target=signal.sigwait, args=[[15]])
+thread.start()
+while "sigtimedwait" not in open("/proc/self/task/%d/wchan" % thread.native_id).read(): time.sleep(0.01)
+open("running", "w")
+thread.join()
+sys.exit(3)`), 0o600))
+	const await = `until [ -e %s ]; do sleep 0.01; done; `
+	script := fmt.Sprintf(await+`(exec -a launcher /usr/bin/python3 wait.py) & `+await+`kill $!; wait $!`, "untraced", "traced")
+	tree, r := startTraced(t, script, &recorder{}), &recorder{}
+	tree.Untrace()
+	must.Do(t, os.WriteFile("untraced", nil, 0o600))
+	must.Await(t, time.Minute, "the launcher waits", isFile("running"))
+	tree.Trace(r)
+	must.Do(t, os.WriteFile("traced", nil, 0o600))
+	awaitExit(t, tree, 3)
+	if diff := cmp.Diff([]string{"3 true"}, r.list()); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestOnlyLivingStrangerIsOutsideSender(t *testing.T) {
+	exited := exec.Command("true")
+	must.Do(t, exited.Run())
+	got := []Sender{classifySender(os.Getpid()), classifySender(exited.Process.Pid), classifySender(os.Getppid())}
+	if diff := cmp.Diff([]Sender{InsideSender, InsideSender, OutsideSender}, got); diff != "" {
+		t.Error(diff)
+	}
 }

@@ -56,9 +56,9 @@ type task struct {
 
 // awaited is the state that the threads of an awaited process share.
 type awaited struct {
-	pid         int
-	wasSignaled bool
-	hasEnded    bool // hasEnded is true once the observer knows the process's status.
+	pid      int
+	sender   Sender
+	hasEnded bool // hasEnded is true once the observer knows the process's status.
 	// reportsForks is true if attach has traced the process before it knew that its children are of no interest.
 	reportsForks bool
 }
@@ -133,7 +133,8 @@ func (r *tracer) attach(pid int, isNew bool) {
 	if tracerOf(pid) == r.thread { // A new child of a traced process waits in its first stop, which adopt handles.
 		return
 	}
-	if !isNew && tracesItself(pid) {
+	if doesTrace, isPreloaded := tracesItself(pid); doesTrace && !isNew {
+		r.reportSanitized(pid, r.observer.Begin(Process(pid), false), isPreloaded)
 		r.attachChildren(pid)
 		return
 	}
@@ -163,6 +164,19 @@ func (r *tracer) attach(pid int, isNew bool) {
 	}
 	if interest == Follow {
 		r.attachChildren(pid)
+	} else if interest == Await {
+		r.inspectSignalWaits(pid)
+	}
+}
+
+// inspectSignalWaits interrupts the threads that were in sigwait(3) before the trace began. That function then repeats
+// its system call, and the tracer sees which signal it accepts.
+func (r *tracer) inspectSignalWaits(pid int) {
+	for _, thread := range threadsOf(pid) {
+		if number, _, _ := currentCall(thread); number == unix.SYS_RT_SIGTIMEDWAIT && r.tasks[thread] != nil {
+			r.tasks[thread].callsLeft = callsOfThread
+			_ = ptrace(unix.PTRACE_INTERRUPT, thread, 0) // The thread may have been killed.
+		}
 	}
 }
 
@@ -247,12 +261,14 @@ func (r *tracer) handleExec(pid int, t *task) bool {
 	}
 	r.checkPrivileges(pid)
 	if t.awaited == nil {
-		switch r.observer.Begin(Process(pid), true) {
+		interest := r.observer.Begin(Process(pid), true)
+		if doesTrace, isPreloaded := tracesItself(pid); doesTrace && interest != Hold {
+			r.reportSanitized(pid, interest, isPreloaded)
+			interest = Ignore
+		}
+		switch interest {
 		case Follow:
-			if !tracesItself(pid) {
-				return true
-			}
-			fallthrough
+			return true
 		case Ignore:
 			r.detach(pid)
 			return false
@@ -284,7 +300,7 @@ func (r *tracer) end(a *awaited, status unix.WaitStatus) (mustHold bool) {
 		return false
 	}
 	a.hasEnded = true
-	return r.observer.End(Process(a.pid), status, a.wasSignaled)
+	return r.observer.End(Process(a.pid), status, a.sender)
 }
 
 // handleCall runs at the entry and at the exit of a system call, and reports whether the tracer must let it continue.
@@ -317,8 +333,17 @@ func (t *task) noteSignal(info *signalInfo) {
 	const sentByKill = 0 // This is SI_USER.
 	isFromOther := t.awaited != nil && info.Code == sentByKill && int(info.Sender) != t.awaited.pid
 	if isFromOther && slices.Contains(endingSignals, syscall.Signal(info.Signal)) {
-		t.awaited.wasSignaled = true
+		t.awaited.sender = max(t.awaited.sender, classifySender(int(info.Sender)))
 	}
+}
+
+// classifySender takes a sender that has exited for a part of the tree. It does not rely on /proc to show whether the
+// sender exists, because hidepid hides the scheduler's processes.
+func classifySender(pid int) Sender {
+	if Process(pid).IsDescendant() || errors.Is(unix.Kill(pid, 0), unix.ESRCH) {
+		return InsideSender
+	}
+	return OutsideSender
 }
 
 func ptrace(request, thread int, data uintptr) error {

@@ -12,32 +12,51 @@ import (
 // sshSyntax has the options of OpenSSH's client, except for those that lead through other hosts.
 var sshSyntax = newSyntax(true, map[int]string{0: `4 6 A a C f K k n q T t v X x Y`, 1: `c E e i l m o p`})
 
-// NamedHosts returns the hosts of a command of srun or ssh. It returns nil if the command may also use other hosts.
-func NamedHosts(argv []string) (hosts []string) {
+// localTools lists system programs that run no command of their user, and therefore no launcher.
+var localTools = strings.Fields(`cat cd chmod cp date df dstat du echo false free grep hostname iostat kill killall ln ls mail mkdir
+	mpstat mv nvidia-smi pidstat pkill ps rm rmdir rocm-smi sar sbatch sleep squeue tail test top touch true uptime vmstat`)
+
+// NamedHosts returns the hosts on which a command of srun or ssh starts its program, or nil if they are not known. The
+// result staysThere is false if that program may in turn run a launcher, as any script may.
+func NamedHosts(argv []string) (hosts []string, staysThere bool) {
 	if slices.ContainsFunc(strings.Fields(strings.Join(argv[1:], " ")), IsLauncher) {
-		return nil
+		return nil, false
 	}
 	switch nameOf(argv[0]) {
 	case "srun":
 		return hostsOfSrun(argv[1:])
 	case "ssh":
 		if _, rest, err := sshSyntax.split(argv[1:]); err == nil {
-			return []string{rest[0][strings.LastIndexByte(rest[0], '@')+1:]}
+			return []string{rest[0][strings.LastIndexByte(rest[0], '@')+1:]}, hasOnlyLocalTools(strings.Join(rest[1:], " "))
 		}
 	}
-	return nil
+	return nil, false
+}
+
+// hasOnlyLocalTools reports whether a line for a shell consists of localTools. It splits the line even inside quotes,
+// which can only make it find more commands than there are.
+func hasOnlyLocalTools(line string) bool {
+	commands := strings.FieldsFunc(strings.ReplaceAll(line, ">&", ">"), func(c rune) bool { return strings.ContainsRune(";&|(`\n", c) })
+	return len(commands) > 0 && !slices.ContainsFunc(commands, func(command string) bool {
+		words := strings.Fields(command)
+		return len(words) > 0 && !isLocalTool(words[0])
+	})
+}
+
+func isLocalTool(program string) bool {
+	return slices.Contains(localTools, strings.TrimPrefix(strings.TrimPrefix(program, "/usr"), "/bin/"))
 }
 
 // hostsOfSrun needs a count besides the list of nodes, because Slurm adds nodes until it has reached the job's count.
-func hostsOfSrun(args []string) []string {
+func hostsOfSrun(args []string) (hosts []string, staysThere bool) {
 	list, program, err := srunSyntax.split(args)
 	named, count := list.find("w", "nodelist"), cmp.Or(list.find("N", "nodes"), list.find("n", "ntasks"))
 	if err != nil || named == nil || count == nil || slices.Contains(program, ":") {
-		return nil
+		return nil, false
 	}
-	hosts, err := hostlist.Expand(named.value)
+	hosts, err = hostlist.Expand(named.value)
 	if n, invalid := strconv.Atoi(count.value); err != nil || invalid != nil || n > len(hosts) {
-		return nil
+		return nil, false
 	}
-	return hosts
+	return hosts, isLocalTool(program[0])
 }

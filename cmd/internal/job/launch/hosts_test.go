@@ -8,7 +8,12 @@ import (
 func TestNamedHostsAreCompleteOrUnknown(t *testing.T) {
 	for line, want := range map[string]string{
 		"srun --overlap -N1 -n4 -w n2 top":         "n2",
-		"/bin/srun --nodelist=n[1-2] -n 2 app":     "n1 n2",
+		"/bin/srun --nodelist=n[1-2] -n 2 app":     "n1 n2 and others",
+		"srun -N1 -w n2 ./test":                    "n2 and others",
+		"ssh n2 cd x && /bin/rm y 2>&1":            "n2",
+		"ssh n2 cd x && ./run.sh":                  "n2 and others",
+		"ssh n2 echo $(./run.sh)":                  "n2 and others",
+		"ssh n2":                                   "n2 and others",
 		"ssh -p 22 -o BatchMode=yes ann@n2 uptime": "n2",
 		"srun -w n2 app":                           "",
 		"srun -N1 app":                             "",
@@ -21,7 +26,11 @@ func TestNamedHostsAreCompleteOrUnknown(t *testing.T) {
 		"ssh":                                      "",
 		"mpirun -host n2 app":                      "",
 	} {
-		if got := strings.Join(NamedHosts(strings.Fields(line)), " "); got != want {
+		hosts, staysThere := NamedHosts(strings.Fields(line))
+		if hosts != nil && !staysThere {
+			hosts = append(hosts, "and others")
+		}
+		if got := strings.Join(hosts, " "); got != want {
 			t.Errorf("%s: got %q, want %q", line, got, want)
 		}
 	}
