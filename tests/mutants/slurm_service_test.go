@@ -22,8 +22,18 @@ var serviceMutants = []mutant{
 	},
 	{
 		name:    "the service ends the drain of an administrator",
-		patches: []patch{{serviceRules + "state.go", "	return isOurs", "	return isOurs || true"}},
+		patches: []patch{{serviceRules + "state.go", "	return isOurs\n", "	return isOurs || true\n"}},
 		check:   serviceRulesTest + "TestCordonLastsWhileNodeIsLost", breaks: "keep out",
+	},
+	{
+		name:    "the service offers a node whose slurmd is silent",
+		patches: []patch{{serviceRules + "assess.go", " && j.slurmdAnswers", ""}},
+		check:   serviceRulesTest + "TestCordonEndsOnlyWhenSlurmdAnswers", breaks: "silent slurmd",
+	},
+	{
+		name:    "an update replaces a drain that is newer than the assessment",
+		patches: []patch{{serviceRules + "sync.go", " && j.hasSameUse(byName[j.Name])", ""}},
+		check:   serviceRulesTest + "TestDrainDuringPassIsKept", breaks: "n[1-2]",
 	},
 	{
 		name:    "the service requeues a plain job that has lost its batch host",

@@ -154,7 +154,7 @@ func TestSlurmLeavesJobsToSlurm(t *testing.T) {
 	s.syncUntil(t, f.socket, "cn004: gets no new jobs, but stays up for the jobs that it has (list the jobs on cn004: squeue failed")
 
 	const reason = "rollcall: gone by epoch 2, 2026-01-02T03:04:05"
-	s.write(t, "node", node("cn004", s.silent, "IDLE+DRAIN+NEW_WORD")+"   Reason="+reason+" [root@2026-01-02T03:04:05]\n")
+	s.write(t, "node", node("cn004", s.silent, "IDLE+FAIL+NEW_WORD")+"   Reason="+reason+" [root@2026-01-02T03:04:05]\n")
 	s.write(t, "squeue", "#!/bin/sh\necho '7 SUSPENDED 1 1 0 cn004 cn004'\n")
 	s.syncUntil(t, f.socket, "cn004: gets no new jobs, but stays up for the jobs that it has (7)")
 	s.syncUntil(t, f.socket, "the node state NEW_WORD")
@@ -162,7 +162,7 @@ func TestSlurmLeavesJobsToSlurm(t *testing.T) {
 	if r := invoke(t.Context(), f.socket, "slurm", "status", s.config(), "-o", "json"); !strings.Contains(r.out, busy) {
 		t.Errorf("status: %v", r)
 	}
-	if calls := s.calls(t); !strings.HasPrefix(calls, "[update][NodeName=cn004][State=DRAIN][Reason=rollcall: ") ||
+	if calls := s.calls(t); !strings.HasPrefix(calls, "[update][NodeName=cn004][State=FAIL][Reason=rollcall: ") ||
 		strings.Count(calls, "\n") != 1 {
 		t.Errorf("calls: %s", calls)
 	}

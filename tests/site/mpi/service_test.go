@@ -24,8 +24,8 @@ func (s *slurm) startDefaultSync(env ...string) {
 func (s *slurm) expectKept(node string) {
 	s.Helper()
 	s.admin.expectOutput(node + ": gets no new jobs, but stays up for the jobs that it has (")
-	if shown := s.query("scontrol --all show node " + node); !strings.Contains(shown, "+DRAIN") || strings.Contains(shown, "State=DOWN") {
-		s.Fatalf("the node should only be drained:\n%s", shown)
+	if shown := s.query("scontrol --all show node " + node); !strings.Contains(shown, "+FAIL") || strings.Contains(shown, "State=DOWN") {
+		s.Fatalf("the node should only be marked:\n%s", shown)
 	}
 }
 
@@ -60,7 +60,7 @@ func TestServiceEndsNoJobInOutage(t *testing.T) {
 			t.Errorf("%s: got %q", name, got)
 		}
 	}
-	s.until("the drain has ended", func() bool { return !strings.Contains(s.query("scontrol --all show node n03"), "DRAIN") })
+	s.until("the mark is gone", func() bool { return !strings.Contains(s.query("scontrol --all show node n03"), "FAIL") })
 }
 
 // TestServiceSetsNodeDownWhenItsLastJobGivesItUp crashes two nodes of a job that restarts. A plain job also runs on one

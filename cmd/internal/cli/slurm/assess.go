@@ -23,6 +23,7 @@ type Assessment struct {
 
 	removed   removals
 	occupants []*jobslurm.Occupant // occupants lists the jobs on the lost nodes, unless those jobs may be ended.
+	isStale   bool                 // isStale is true if an update was withdrawn, because its node has changed since the assessment.
 }
 
 // Assessor compares Slurm's nodes with Rollcall's view.
@@ -102,7 +103,7 @@ type facts struct {
 func (f *facts) gather(ctx context.Context, client *publish.Client, unprobed []*JudgedNode) {
 	var gone []string
 	for _, j := range unprobed {
-		if j.MemberState.Removed() {
+		if j.MemberState.Removed() && !j.downedByRollcall() {
 			gone = append(gone, j.Member)
 		}
 	}
@@ -133,6 +134,9 @@ func decide(nodes []Node, d *publish.Document, known facts, limits Limits) *Asse
 			j.planDrain(h, limits, now)
 			h.apply(j, grace, limits.GracePeriod, now)
 			last = h.lastAbsence
+			if a, asked := known.answers[j.Name]; asked || !j.mayReturnAlone() {
+				j.isBackAlone = h.noteReturn(j, a, now)
+			}
 		}
 		if isUp(j.MemberState) && j.downedBySlurm() {
 			j.crash = crashes.find(j, last)
@@ -140,7 +144,7 @@ func decide(nodes []Node, d *publish.Document, known facts, limits Limits) *Asse
 		if j.Verdict = Fine; d.Valid {
 			j.Verdict = j.judge(&known)
 		}
-		j.ProbeErr = known.answers[j.Name].err
+		j.ProbeErr, j.slurmdAnswers = known.answers[j.Name].err, known.answers[j.Name].answers
 	}
 	assessment.RateLimit = applyRateLimit(assessment.Nodes, known.recent, limits)
 	return assessment
@@ -191,15 +195,15 @@ func (as *Assessment) updates(confirmed bool) []*update {
 		switch j := &as.Nodes[i]; j.Verdict {
 		case Busy: // NoResp would block the first step of each job on the node for minutes, even a step on other nodes.
 			if !j.isCordoned() && j.flags()&draining == 0 && !j.keepsReason() {
-				add("DRAIN", as.removed.reasonFor(j, as.View).String(), j)
+				add(cordonState, as.removed.reasonFor(j, as.View).String(), j)
 			}
 		case Held: // Slurm starts no job on a node with this mark, and clears the mark when the node responds.
 			if !j.isCordoned() && !j.isNotResponding() {
 				add("NoResp", "", j)
 			}
 		case Fine, SlurmdAnswers, Degraded, HeldDrain:
-			if j.isCordoned() && j.flags()&down == 0 {
-				add("UNDRAIN", "", j)
+			if j.isCordoned() && j.flags()&down == 0 && j.slurmdAnswers {
+				add("RESUME", "", j)
 			}
 		}
 	}

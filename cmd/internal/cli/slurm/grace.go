@@ -23,6 +23,8 @@ type history struct {
 	lastAbsence absence
 	// answered is true if the node's slurmd answered the last probe although the node was removed.
 	answered bool
+	// answersSince is the time since which the slurmd of a node that Rollcall keeps DOWN has answered all probes, or zero.
+	answersSince time.Time
 	// reboot is the epoch at which the node lost its jobs to a reboot that Slurm may not know about, or 0.
 	reboot uint64
 	// healthySince is the time since which the node has certainly had no finding, or zero.
@@ -98,6 +100,20 @@ func (h *history) noteAnswer(answers bool, now time.Time) {
 	h.answered = answers
 }
 
+// rejoinTime is the time for which a DOWN node whose slurmd answers may rejoin before it is resumed regardless. If the
+// node rejoins, the view decides, which may keep it in quarantine.
+const rejoinTime = time.Minute
+
+// noteReturn records a probe of the node's slurmd in answersSince, and reports whether rejoinTime has passed.
+func (h *history) noteReturn(j *JudgedNode, a probeResult, now time.Time) bool {
+	if !j.mayReturnAlone() || !a.answers {
+		h.answersSince = time.Time{}
+		return false
+	}
+	h.answersSince = cmp.Or(h.answersSince, now)
+	return now.Sub(h.answersSince) >= rejoinTime
+}
+
 // apply sets what the history implies for a node of Slurm. A known reboot needs no grace period.
 // The argument siteGrace is Limits.GracePeriod.
 func (h *history) apply(j *JudgedNode, grace time.Duration, siteGrace *time.Duration, now time.Time) {
@@ -135,7 +151,7 @@ func (all histories) forgetReboots(assessment *Assessment) {
 
 // untilDelayEnds returns the time until the first grace period or other delay ends, or limit if that is shorter.
 func (as *Assessment) untilDelayEnds(limit time.Duration) time.Duration {
-	if len(as.WithVerdict(Busy))+len(as.WithVerdict(SetDown)) > 0 {
+	if len(as.WithVerdict(Busy))+len(as.WithVerdict(SetDown)) > 0 || as.isStale {
 		limit = min(limit, pollBusy)
 	}
 	for _, j := range as.WithVerdict(InGrace) {

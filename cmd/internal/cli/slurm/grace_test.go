@@ -3,6 +3,7 @@ package slurm
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -105,12 +106,12 @@ func TestJobsEndOnlyAfterRebootOrSiteGracePeriod(t *testing.T) {
 		siteGrace *time.Duration
 		want      string
 	}{
-		"a job":                       {needed, away(view.Gone, time.Hour), nil, "DRAIN"},
-		"no answer from squeue":       {nodeUse{}, away(view.Gone, time.Hour), nil, "DRAIN"},
-		"a job that squeue hides":     {nodeUse{isKnown: true}, away(view.Gone, time.Hour), nil, "DRAIN"},
+		"a job":                       {needed, away(view.Gone, time.Hour), nil, cordonState},
+		"no answer from squeue":       {nodeUse{}, away(view.Gone, time.Hour), nil, cordonState},
+		"a job that squeue hides":     {nodeUse{isKnown: true}, away(view.Gone, time.Hour), nil, cordonState},
 		"a job that has given up":     {nodeUse{isKnown: true, hasOccupants: true}, away(view.Gone, time.Hour), nil, "DOWN"},
 		"a reboot":                    {needed, alive("0000000b"), nil, "DOWN"},
-		"within the site's period":    {needed, away(view.Gone, 30*time.Second), new(time.Minute), "DRAIN"},
+		"within the site's period":    {needed, away(view.Gone, 30*time.Second), new(time.Minute), cordonState},
 		"after the site's period":     {needed, away(view.Gone, 2*time.Minute), new(time.Minute), "DOWN"},
 		"within the cluster's period": {needed, away(view.Gone, time.Second), new(time.Minute), ""},
 	} {
@@ -138,17 +139,21 @@ func TestCordonLastsWhileNodeIsLost(t *testing.T) {
 		state, reason, want string
 		hasJob              bool
 	}{
-		{view.Gone, "MIXED", "", "DRAIN", true},
-		{view.Gone, "MIXED+DRAIN", ours, "", true},
+		{view.Gone, "MIXED", "", "FAIL", true},
+		{view.Gone, "MIXED+FAIL", ours, "", true},
 		{view.Gone, "MIXED+DRAIN", "bad DIMM", "", true},
-		{view.Gone, "IDLE+DRAIN", ours, "DOWN", false},
-		{view.Gone, "DOWN+DRAIN", ours, "", false},
-		{view.Alive, "MIXED+DRAIN", ours, "UNDRAIN", true},
-		{view.Alive, "DOWN+DRAIN", ours, "RESUME", false},
-		{view.Alive, "DOWN+DRAIN", ours + " : Not responding : Node unexpectedly rebooted", "RESUME", false},
-		{view.Alive, "DOWN+DRAIN", ours + " : Not responding : bad DIMM", "", false},
-		{view.Alive, "MIXED+DRAIN", ours + "; keep out", "", true},
-		{view.Alive, "MIXED+DRAIN+REBOOT_REQUESTED", ours, "", true},
+		{view.Gone, "IDLE+FAIL", ours, "DOWN", false},
+		{view.Gone, "DOWN+FAIL", ours, "", false},
+		{view.Alive, "MIXED+FAIL", ours, "RESUME", true},
+		{view.Alive, "DOWN+FAIL", ours, "RESUME", false},
+		{view.Alive, "DOWN+FAIL", ours + " : Not responding : Node unexpectedly rebooted", "RESUME", false},
+		{view.Alive, "DOWN+FAIL", ours + " : Not responding : bad DIMM", "", false},
+		{view.Alive, "MIXED+FAIL", ours + "; keep out", "", true},
+		{view.Alive, "MIXED+FAIL+REBOOT_REQUESTED", ours, "", true},
+		// An epilog has failed, or a health check has drained the node. Both keep the reason.
+		{view.Alive, "IDLE+DRAIN+FAIL", ours, "", false},
+		{view.Alive, "DOWN+DRAIN", ours, "", false},
+		{view.Alive, "MIXED+DRAIN", ours, "", true},
 	} {
 		known := facts{answers: map[string]probeResult{"n1": {answers: c.member == view.Alive}}, uses: map[string]nodeUse{"n1": {isKnown: true}}}
 		if c.hasJob {
@@ -156,13 +161,71 @@ func TestCordonLastsWhileNodeIsLost(t *testing.T) {
 		}
 		d := &publish.Document{Members: []publish.Member{{Name: "n1", State: c.member}}}
 		d.Valid = true
-		got := ""
-		for _, u := range decide([]Node{{Name: "n1", State: c.state, Reason: c.reason}}, d, known, defaultLimits()).updates(false) {
-			got += u.state
-		}
-		if got != c.want {
+		if got := updatesOf(decide([]Node{{Name: "n1", State: c.state, Reason: c.reason}}, d, known, defaultLimits())); got != c.want {
 			t.Errorf("%+v: got %q", c, got)
 		}
+	}
+}
+
+// updatesOf returns the states that an assessment sets.
+func updatesOf(assessment *Assessment) (states string) {
+	for _, u := range assessment.updates(false) {
+		states += u.state
+	}
+	return states
+}
+
+func TestCordonEndsOnlyWhenSlurmdAnswers(t *testing.T) {
+	nodes := []Node{{Name: "n1", State: "MIXED+" + cordonState, Reason: rollcallReason}}
+	for _, member := range []view.State{view.Alive, view.Planned, view.Left, view.Joining} {
+		d := document(true, map[string]view.State{"n1": member})
+		if got := decide(nodes, d, facts{}, defaultLimits()).Nodes[0].Verdict; got != Unprobed {
+			t.Errorf("%v: got the verdict %q without a probe", member, got)
+		}
+		for answers, want := range map[bool]string{true: "RESUME", false: ""} {
+			known := facts{answers: map[string]probeResult{"n1": {answers: answers}}}
+			if got := updatesOf(decide(nodes, d, known, defaultLimits())); got != want {
+				t.Errorf("%v, slurmd answers %t: got %q", member, answers, got)
+			}
+		}
+	}
+	spared := &Assessment{Nodes: []JudgedNode{{Node: nodes[0], Verdict: Fine}}}
+	if got := updatesOf(spared); got != "" {
+		t.Errorf("a withdrawn verdict with a silent slurmd causes %q", got)
+	}
+}
+
+// TestNodeIsResumedWithoutItsDaemon lets only slurmd return, for which ReturnToService=1 would be enough.
+func TestNodeIsResumedWithoutItsDaemon(t *testing.T) {
+	for name, c := range map[string]struct {
+		member     view.State
+		bootedLate bool
+		answers    []bool // answers holds the results of probes that are rejoinTime apart.
+		want       string
+	}{
+		"back":        {view.Gone, false, []bool{true, true}, "RESUME"},
+		"just back":   {view.Gone, false, []bool{false, true}, ""},
+		"interrupted": {view.Gone, false, []bool{true, false, true}, ""},
+		"rebooted":    {view.Gone, true, []bool{true, true}, ""},
+		"quarantined": {view.Quarantined, false, []bool{true, true}, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n := Node{Name: "n1", State: "DOWN+" + cordonState, Reason: reason{epoch: 2, at: time.Now()}.String() + " : Not responding"}
+			if c.bootedLate {
+				n.BootedAt = time.Now().Add(time.Second)
+			}
+			d, all, got := document(true, map[string]view.State{"n1": c.member}), histories{}, ""
+			all.observe(d)
+			for _, answers := range c.answers {
+				time.Sleep(rejoinTime)
+				decide([]Node{n}, d, facts{histories: all}, defaultLimits()) // Each pass first decides without probes.
+				known := facts{answers: map[string]probeResult{"n1": {answers: answers}}, histories: all}
+				got += updatesOf(decide([]Node{n}, d, known, defaultLimits()))
+			}
+			if got != c.want {
+				t.Errorf("%s: got %q, want %q", name, got, c.want)
+			}
+		})
 	}
 }
 

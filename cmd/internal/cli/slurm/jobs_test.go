@@ -13,6 +13,28 @@ import (
 	"rollcall/view/publish"
 )
 
+// recordingScontrol prints the file "nodes", and appends each update to the file "calls".
+const recordingScontrol = "#!/bin/sh\nif [ $1 = show ]; then /bin/cat nodes; else echo $2 $3 >>calls; fi"
+
+// TestDrainDuringPassIsKept drains n1 and n3 after the assessment. n2 has only lost its job.
+func TestDrainDuringPassIsKept(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	t.Setenv("PATH", dir)
+	must.Do(t, os.WriteFile("scontrol", []byte(recordingScontrol), 0o700))
+	must.Do(t, os.WriteFile("nodes", []byte("NodeName=n1\n   State=MIXED+DRAIN\n   Reason=bad DIMM\nNodeName=n2\n   State=IDLE\n"+
+		"NodeName=n3\n   State=DOWN+DRAIN\n   Reason="+rollcallReason), 0o600))
+	s := &Sync{Log: t.Logf}
+	s.init()
+	err := s.apply(t.Context(), &Assessment{View: document(true, nil), Nodes: []JudgedNode{
+		{Node: Node{Name: "n1", State: "MIXED"}, Verdict: Busy}, {Node: Node{Name: "n2", State: "MIXED"}, Verdict: Busy},
+		{Node: Node{Name: "n3", State: "DOWN", Reason: rollcallReason}, Verdict: Resume},
+	}}, false)
+	if calls, _ := os.ReadFile("calls"); err != nil || string(calls) != "NodeName=n2 State="+cordonState+"\n" {
+		t.Errorf("got %q, %v", calls, err)
+	}
+}
+
 // TestNodeThatReturnsWhileJobsArePreparedIsNotSetDown lets n1 return. n2 stays away, and n3 was already back from a
 // reboot.
 func TestNodeThatReturnsWhileJobsArePreparedIsNotSetDown(t *testing.T) {
@@ -20,7 +42,8 @@ func TestNodeThatReturnsWhileJobsArePreparedIsNotSetDown(t *testing.T) {
 	t.Chdir(dir)
 	t.Setenv("PATH", dir)
 	must.Do(t, os.WriteFile("squeue", []byte("#!/bin/sh\n"), 0o700))
-	must.Do(t, os.WriteFile("scontrol", []byte("#!/bin/sh\necho $2 $3 >>calls"), 0o700))
+	must.Do(t, os.WriteFile("scontrol", []byte(recordingScontrol), 0o700))
+	must.Do(t, os.WriteFile("nodes", []byte("NodeName=n1\nNodeName=n2\nNodeName=n3\n"), 0o600))
 	listener, err := net.Listen("unix", "api.sock")
 	must.Do(t, err)
 	later := document(true, map[string]view.State{"n1": view.Alive, "n2": view.Gone, "n3": view.Alive})

@@ -1,6 +1,7 @@
 package slurm
 
 import (
+	"slices"
 	"time"
 
 	"rollcall/cmd/internal/host/names"
@@ -19,7 +20,7 @@ const (
 	Drain          // The node has been degraded for the drain delay.
 	HeldDrain      // The node should be drained, but the rate limit holds it.
 	Degraded       // The node is degraded, but draining is off or not due.
-	Drained        // Rollcall drained the node, and it has not been healthy for the resume delay.
+	Drained        // Rollcall drained the node, and it is not back or has not been healthy for the resume delay.
 	Held           // The node should be set DOWN, but the rate limit holds it.
 	Busy           // The node is gone and its slurmd is silent, but a job on it could outlast an outage.
 	InGrace        // The node was removed, but its grace period has not ended.
@@ -79,6 +80,10 @@ type JudgedNode struct {
 	// mayEndJobs is true if the node has rebooted, or if the site's own grace period has ended.
 	mayEndJobs bool
 
+	slurmdAnswers bool // slurmdAnswers is true if the node's slurmd was probed, and has answered.
+	// isBackAlone is true if mayReturnAlone holds, and the node's slurmd has answered for rejoinTime.
+	isBackAlone bool
+
 	outage bool      // outage is true if a network outage is announced for the node.
 	reboot uint64    // reboot is a copy of history.reboot.
 	since  time.Time // since is when the node entered MemberState, or zero if that is unknown.
@@ -133,6 +138,11 @@ func (j *JudgedNode) judge(known *facts) Verdict {
 		ifAnswers, ifSilent = Resume, AwaitingSlurmd
 	case isUp(j.MemberState) && j.downedBySlurm():
 		return OutOfUse
+	case j.mayReturnAlone():
+		ifAnswers, ifSilent = Down, Down
+		if j.isBackAlone {
+			ifAnswers = Resume
+		}
 	case j.downedByRollcall():
 		return Down
 	case j.outage && (j.MemberState == view.Planned || j.MemberState.Removed() || j.reboot != 0):
@@ -141,6 +151,12 @@ func (j *JudgedNode) judge(known *facts) Verdict {
 		ifAnswers = Fine // Its slurmd reports the reboot to Slurm.
 	case j.isResumeDue && !(known.answers[j.Name].answers && known.histories[j.Member].isDaemonSilent):
 		ifAnswers, ifSilent = Resume, AwaitingSlurmd
+	case j.isHeldBack() && isUp(j.MemberState):
+		return OutOfUse
+	case j.isCordoned() && isUp(j.MemberState):
+		ifAnswers, ifSilent = j.judgeDrain(), AwaitingSlurmd
+	case j.isCordoned() && !j.MemberState.Removed(): // An announcement, for example, does not bring the node back.
+		ifAnswers, ifSilent = Fine, Drained
 	case !j.MemberState.Removed() || j.drainedByRollcall() && !j.crashAffectsJobs():
 		return j.judgeDrain()
 	case !j.crashAffectsJobs():
@@ -157,6 +173,17 @@ func (j *JudgedNode) judge(known *facts) Verdict {
 		return j.judgeJobs(known)
 	}
 	return ifSilent
+}
+
+// mayReturnAlone reports whether a node with Rollcall's reason for DOWN must be resumed even if only its slurmd returns.
+// Without that reason, Slurm would use the node again with ReturnToService=1, unless the node has rebooted.
+func (j *JudgedNode) mayReturnAlone() bool {
+	isMissing := slices.Contains([]view.State{view.Gone, view.Left, view.Planned, view.Absent}, j.MemberState)
+	if j.Member == "" || !isMissing || !j.downedByRollcall() {
+		return false
+	}
+	r, _ := parseReason(j.Reason)
+	return r.cause != causeReboot && !j.BootedAt.After(r.at)
 }
 
 // judgeJobs decides about a lost node. Setting it DOWN ends its jobs, and silence does not prove that they are dead.

@@ -26,6 +26,9 @@ type reason struct {
 	confirmed bool      // confirmed is true if an operator overrode the rate limit.
 }
 
+// causeReboot is the cause for a node that was back from a reboot before it was set DOWN.
+const causeReboot = "rebooted"
+
 // causeMax is the maximum number of characters of a cause in the text.
 const causeMax = 200
 

@@ -119,7 +119,7 @@ func fetchRemovals(ctx context.Context, client *publish.Client) (removals, error
 // daemon has no record of the removal, the reason names the current view.
 func (r *removals) reasonFor(j *JudgedNode, d *publish.Document) reason {
 	if j.reboot != 0 {
-		return reason{cause: "rebooted", epoch: j.reboot, at: d.At}
+		return reason{cause: causeReboot, epoch: j.reboot, at: d.At}
 	}
 	if e := r.of(j.Member); e != nil {
 		return reasonOf(e)

@@ -59,6 +59,21 @@ func (c *conf) fetch(ctx context.Context) (nodes []Node, err error) {
 	return nodes, nil
 }
 
+// fetchNodes returns the nodes with the given names from slurmctld.
+func fetchNodes(ctx context.Context, names []string) (nodes []Node, err error) {
+	for some := range slices.Chunk(hostlist.Sorted(names), callMax) {
+		err := scontrol(ctx, func(out io.Reader) error {
+			more, err := parseNodes(out)
+			nodes = append(nodes, more...)
+			return err
+		}, "show", "node", hostlist.Fold(some))
+		if err != nil {
+			return nil, err
+		}
+	}
+	return nodes, nil
+}
+
 var confSetting = regexp.MustCompile(`(?m)^(SlurmdPort|ReturnToService)\s*=\s*(\S+)`)
 
 func (c *conf) read(out io.Reader) error {
@@ -147,13 +162,14 @@ func errorSuffix(stderr string) string {
 
 // Node is a node as Slurm reports it.
 type Node struct {
-	Name    string
-	Host    string // Host is the NodeHostName.
-	Address string // Address is the address of the node's slurmd.
-	Port    string
-	State   string    // State is the state with its flags, such as IDLE+DRAIN.
-	Reason  string    // Reason says why the node is out of use.
-	Set     time.Time // Set is when the reason was set, or zero if Slurm does not report it.
+	Name     string
+	Host     string // Host is the NodeHostName.
+	Address  string // Address is the address of the node's slurmd.
+	Port     string
+	State    string    // State is the state with its flags, such as IDLE+DRAIN.
+	Reason   string    // Reason says why the node is out of use.
+	Set      time.Time // Set is when the reason was set, or zero if Slurm does not report it.
+	BootedAt time.Time // BootedAt is the boot time that the node's slurmd has last reported, or zero.
 }
 
 // timeFormat is Slurm's format for local times.
@@ -191,6 +207,9 @@ func parseNodes(r io.Reader) ([]Node, error) {
 		switch key, value, _ = strings.Cut(strings.TrimPrefix(line, "   "), "="); key {
 		case "NodeAddr":
 			n.parseAddress(value)
+		case "BootTime":
+			value, _, _ = strings.Cut(value, " ")
+			n.BootedAt, _ = time.ParseInLocation(timeFormat, value, time.Local) // Slurm shows "None" if it has no report.
 		case "State":
 			n.State, _, _ = strings.Cut(value, " ")
 		case "Reason":

@@ -66,7 +66,8 @@ NodeName=n03 Arch=x86_64
 func TestParseNodes(t *testing.T) {
 	got, err := parseNodes(strings.NewReader(shown))
 	want := []Node{
-		{Name: "n01", Host: "localhost", Address: "127.0.0.1", Port: "27001", State: "IDLE+NOT_RESPONDING"},
+		{Name: "n01", Host: "localhost", Address: "127.0.0.1", Port: "27001", State: "IDLE+NOT_RESPONDING",
+			BootedAt: time.Date(2026, 12, 21, 4, 1, 6, 0, time.Local)},
 		{Name: "n02", Host: "n02", Address: "fd00::2", State: "DOWN", Reason: "rollcall: 5 rounds, [since] a@b State=IDLE\nReason=more",
 			Set: time.Date(2026, 12, 21, 7, 20, 13, 0, time.Local)},
 		{Name: "n03", Host: "n03", Address: "n03", State: "DOWN*+DRAIN", Reason: "bad DIMM"},

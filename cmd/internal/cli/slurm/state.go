@@ -55,22 +55,38 @@ func (n *Node) flags() (u stateFlags) {
 	return u
 }
 
-// isCordoned reports whether Rollcall has drained the node because it was lost while it had jobs, and whether nothing
-// else drains it. The node may also be DOWN, because it keeps its drain and its reason.
+// cordonState keeps new jobs off a lost node. It has the effect of DRAIN, but leaves that word to others. Slurm drops a
+// drain for a failed epilog if the node is drained already, and health checks keep the reason that they find.
+const cordonState = "FAIL"
+
+// isCordoned reports whether Rollcall has set cordonState because the node was lost while it had jobs, and whether
+// nothing else drains it. The node may also be DOWN, because it keeps that state and its reason.
 func (n *Node) isCordoned() bool {
-	isDrained := false
+	isMarked := false
 	for word := range strings.SplitSeq(n.State, "+") {
-		if strings.TrimSuffix(word, "*") == "DRAIN" {
-			isDrained = true
+		if strings.TrimSuffix(word, "*") == cordonState {
+			isMarked = true
 		} else if classify(word) == draining {
 			return false
 		}
 	}
-	if !isDrained {
+	if !isMarked {
 		return false
 	}
 	_, isOurs := parseReason(n.Reason)
 	return isOurs
+}
+
+// isHeldBack reports whether Slurm or a health check has drained the node while it had Rollcall's reason.
+func (n *Node) isHeldBack() bool {
+	_, isOurs := parseReason(n.Reason)
+	return isOurs && n.flags()&draining != 0
+}
+
+// hasSameUse reports whether two readings of a node agree in everything but its jobs and its responsiveness.
+func (n *Node) hasSameUse(other *Node) bool {
+	const ignored = schedulable | hasJobs
+	return n.Reason == other.Reason && n.flags()&^ignored == other.flags()&^ignored && n.isCordoned() == other.isCordoned()
 }
 
 // unfamiliarWords returns the sorted words in the nodes' states that this release does not know.

@@ -209,6 +209,10 @@ func (s *Sync) apply(ctx context.Context, assessment *Assessment, confirmed bool
 	var failed []error
 	s.prepareJobs(ctx, assessment)
 	for _, u := range assessment.updates(confirmed) {
+		if err := assessment.spareChanged(ctx, u); err != nil {
+			failed = append(failed, err)
+			continue
+		}
 		for _, call := range u.calls() {
 			if s.DryRun != nil {
 				s.print(call)
@@ -227,6 +231,34 @@ func (s *Sync) apply(ctx context.Context, assessment *Assessment, confirmed bool
 		}
 	}
 	return errors.Join(failed...)
+}
+
+// spareChanged reads the nodes of an update again, and withdraws those whose use has changed since the assessment. The
+// update could otherwise replace or end a drain that is not Rollcall's. The next assessment decides about those nodes.
+func (as *Assessment) spareChanged(ctx context.Context, u *update) error {
+	current, err := fetchNodes(ctx, u.nodes)
+	if err != nil {
+		return err
+	}
+	byName := make(map[string]*Node, len(current))
+	for i := range current {
+		byName[current[i].Name] = &current[i]
+	}
+	isDue := make(map[string]bool, len(u.nodes))
+	for _, name := range u.nodes {
+		isDue[name] = true
+	}
+	u.nodes = nil
+	for i := range as.Nodes {
+		switch j := &as.Nodes[i]; {
+		case !isDue[j.Name]:
+		case byName[j.Name] != nil && j.hasSameUse(byName[j.Name]):
+			u.nodes = append(u.nodes, j.Name)
+		default:
+			j.Verdict, as.isStale = Fine, true
+		}
+	}
+	return nil
 }
 
 var shellSafe = regexp.MustCompile(`^[A-Za-z0-9_=,.:-]+$`)

@@ -270,6 +270,12 @@ func TestNodeThatSlurmDoesNotListIsNotAvoided(t *testing.T) {
 	}
 }
 
+func TestNodeThatServiceHasMarkedIsAvoided(t *testing.T) {
+	if fakeCommands(t, map[string]string{"sinfo": "echo failing"}); !areAvoided(t.Context(), []string{"n2"}) {
+		t.Error("a restart would wait for a further mark")
+	}
+}
+
 func TestTimeLimitIsLeftOnlyToScriptThatHasSubmittedAJob(t *testing.T) {
 	fakeCommands(t, map[string]string{"squeue": `case "$*" in *AllocSID*) cat sessions;; *) echo 0:03;; esac`, "scontrol": "echo sbatch next.sh"})
 	own, _ := unix.Getsid(0)

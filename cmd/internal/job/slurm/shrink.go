@@ -109,12 +109,13 @@ func (j *Job) awaitNotice(ctx context.Context, nodes []string) bool {
 	return true
 }
 
-// areAvoided reports whether all the nodes are DOWN, drained or marked as not responding.
+// areAvoided reports whether all the nodes are DOWN, drained, failing or marked as not responding.
 func areAvoided(ctx context.Context, nodes []string) bool {
 	text, err := run(ctx, "sinfo", "--noheader", "--all", "--Node", "--nodes="+hostlist.Fold(nodes), "--format=%T")
 	states := strings.Fields(text) // A node has one line for each of its partitions.
 	return err == nil && len(states) >= len(nodes) && !slices.ContainsFunc(states, func(state string) bool {
-		return !strings.HasSuffix(state, "*") && !strings.HasPrefix(state, "down") && !strings.HasPrefix(state, "drain")
+		isOutOfUse := strings.HasPrefix(state, "down") || strings.HasPrefix(state, "drain") || strings.HasPrefix(state, "fail")
+		return !isOutOfUse && !strings.HasSuffix(state, "*")
 	})
 }
 
