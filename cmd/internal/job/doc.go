@@ -15,7 +15,8 @@
 // Under Slurm, a job that has lost a node either succeeds after a complete restart, or is requeued (requeue.go).
 // scheduler.go reads and shrinks the allocation, and release.go finds the nodes that the job has given back itself.
 // scriptline.go puts a whole batch script under a wrapper, and script.go ends and repeats it. launchers.go judges a script by
-// its launchers, and trial.go requeues a restart that fails. loss.go offers the rule for a lost node to other programs.
+// its launchers, reach.go finds the nodes that those may have used, and trial.go requeues a restart that fails.
+// loss.go offers the rule for a lost node to other programs.
 // own_cluster.go gives a job its own daemons, which package private starts. signals.go handles the signals that arrive
 // before a command has started.
 //

@@ -122,17 +122,20 @@ func TestSlurmJobCannotPrintItsSecret(t *testing.T) {
 func TestCrashRepeatsOnlyUnfinishedWork(t *testing.T) {
 	s := startSlurm(t, jobs.Runtime{Env: []string{"SLURM_MPI_TYPE=none"}})
 	const (
-		header = "#!/bin/bash\n" + threeNodes + " --ntasks-per-node=2\n"
-		work   = `srun sh -c '[ $SLURM_NNODES = 2 ] || { echo >>blocked; exec sleep 600; }'` + "\n"
-		done   = "echo $SLURM_NNODES >>results\n"
-		submit = "sbatch --hold --dependency=afterany:$SLURM_JOB_ID --wrap true && echo submitted >>results\n"
+		header   = "#!/bin/bash\n" + threeNodes + " --ntasks-per-node=2\n"
+		work     = `srun sh -c '[ $SLURM_NNODES = 2 ] || { echo >>blocked; exec sleep 600; }'` + "\n"
+		done     = "echo $SLURM_NNODES >>results\n"
+		submit   = "sbatch --hold --dependency=afterany:$SLURM_JOB_ID --wrap true && echo submitted >>results\n"
+		longStep = "srun --overlap -N1 -n1 sh -c 'echo $SLURM_STEP_ID >step; exec sleep 600' &\nuntil [ -s step ]; do sleep 0.1; done\n"
+		cancel   = "scancel $SLURM_JOB_ID.$(<step); wait\n"
 		// awaitRemoval returns when the node has left the view, which is a grace period before it is lost.
 		awaitRemoval = "echo >blocked; rollcall wait n03 gone\n"
 	)
 	cases := map[string]struct{ script, want string }{
-		"canceled monitor": {header + "LINE\n" + work + `srun --overlap -N1 -n1 sh -c 'echo $SLURM_STEP_ID >step; exec sleep 600' &
-until [ -s step ]; do sleep 0.1; done; scancel $SLURM_JOB_ID.$(<step); wait
-` + done, "COMPLETED 0: 2\n"},
+		// This script has no old step, beside which Slurm 22.05 would allow only one new step at a time.
+		"canceled monitor": {header + "LINE\n[ $SLURM_NNODES = 2 ] || { echo >blocked; sleep 600; }\n" +
+			longStep + "srun --overlap true\n" + cancel + done, "COMPLETED 0: 2\n"},
+		"canceled work":   {header + "LINE\n" + work + longStep + cancel + done, "requeued"},
 		"own failure":     {header + "LINE\n" + work + done + "exit 3", "FAILED 3: 2\n"},
 		"refused step":    {header + "LINE\n" + work + "srun -N3 true\n" + done, "requeued"},
 		"called script":   {header + "cat >inner <<'END'\nLINE\n" + work + "END\nbash inner\nsrun true\n" + done, "requeued"},
