@@ -53,9 +53,10 @@ func TestJobIsJudgedByItsLaunchers(t *testing.T) {
 		"failed last step": {header + idle + "sleep 0.5\nsrun --overlap -N1 -n1 -x n03 test $SLURM_NNODES = 2 && " + done + "true",
 			"COMPLETED 0: 2\n"},
 	}
+	// Some steps must end within the grace period, and the dead node can delay each of them by Slurm's MessageTimeout.
 	running := map[string]*slurm{}
 	for name, c := range cases {
-		running[name] = s.startJob(c.script, strings.Replace(line, "--script", "--script --grace 10s", 1))
+		running[name] = s.startJob(c.script, strings.Replace(line, "--script", "--script --grace 20s", 1))
 	}
 	for name, j := range running {
 		j.until(name+" blocks", func() bool { return j.read("blocked") != "" })
