@@ -21,7 +21,8 @@ func serveSlowRestore(t *testing.T, vm publish.VirtualMachine, refusals int32) (
 	l, err := net.Listen("unix", socket)
 	must.Do(t, err)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var document any = publish.VirtualDocument{Schema: publish.Schema, Clusters: []publish.VirtualCluster{{Machines: []publish.VirtualMachine{vm}}}}
+		clusters := []publish.VirtualCluster{{Machines: []publish.VirtualMachine{vm}}}
+		var document any = publish.VirtualDocument{Schema: publish.Schema, Clusters: clusters}
 		switch {
 		case strings.HasSuffix(r.URL.Path, "virtual-disks"):
 			document = publish.DisksDocument{Schema: publish.Schema, Disks: []publish.RetainedDisk{{Name: "db1.00000001", Machine: "db1"}}}
