@@ -62,15 +62,16 @@ packages-not-in = $(shell go list -e ./... | grep -vE '^rollcall/($1)(/|$$)')
 # Each layer of tests is defined by its arguments for go test. The layers divide the tests by complements, so every test
 # is in one of them, and CI runs them all. Unit tests mostly wait, so four packages run at a time. Packages that run
 # clusters would starve each other on a small machine, so they run one at a time. End-to-end results are never cached,
-# because the cache does not track the daemons that those tests build.
+# because the cache does not track the daemons that those tests build. Layers with a low priority get a long timeout,
+# because it also counts the time in which the other layers use the CPUs.
 short       = -skip '^$(LONG)$$'
 unit        = $(short) -p 4 $(call packages-not-in,$(SIMULATED)|$(LARGE)|dataplane|tests/e2e)
 data-planes = $(short) -p 1 ./dataplane/...
 simulated   = $(short) -p 1 -exec '$(GIVING_WAY)' -timeout 1h $(call packages-in,$(SIMULATED))
-large       = $(short) -p 1 $(call packages-in,$(LARGE))
+large       = $(short) -p 1 -timeout 1h $(call packages-in,$(LARGE))
 mechanisms  = -run '^$(MECHANISMS)$$' -count=1 ./tests/e2e/...
 end-to-end  = -skip '^($(LONG)|$(MECHANISMS))$$' -count=1 ./tests/e2e/...
-long        = -run '^$(LONG)$$' -p 1 $(sort $(dir $(shell $(grep-tests) -lE --exclude-dir=e2e '^func $(LONG)\b' .)))
+long        = -run '^$(LONG)$$' -p 1 -timeout 1h $(sort $(dir $(shell $(grep-tests) -lE --exclude-dir=e2e '^func $(LONG)\b' .)))
 stress      = -run '^$(LONG)$$' -count=1 ./tests/e2e/...
 
 # These layers repeat tests of the layers above.
