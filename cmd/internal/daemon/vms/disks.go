@@ -199,7 +199,7 @@ func (s *Hosting) restoreDisk(ctx context.Context, r publish.DiskRequest) error 
 		return fmt.Errorf("%w; %s is shutting down and no disk is lost: repeat the command", err, name)
 	}
 	if _, err := s.checkRestore(ctx, &r); err != nil { // The VM's host may have left the view instead of releasing it.
-		return err
+		return fmt.Errorf("%w; %s is stopped and no disk is lost", err, name)
 	}
 	if err := s.client.submit(ctx, &virtual.Order{Kind: virtual.OrderRestore, Names: name, To: r.Host}); err != nil {
 		return err

@@ -69,6 +69,21 @@ func TestDiskExpiresOnlyOnARecord(t *testing.T) {
 	}
 }
 
+func TestRetentionPeriodBeginsWhenLossIsDismissed(t *testing.T) {
+	h, desired := newDiskHost(t), unassigned(2)
+	h.retention.period, desired.ExpireDisks = time.Hour, true
+	desired.Records[0].Serial, desired.Records[0].Lost = 3, 2
+	h.apply(desired)
+	h.expireDisks(desired, time.Now())
+	desired.Records[0].Lost = 0
+	nextYear := time.Now().AddDate(1, 0, 0)
+	h.expireDisks(desired, nextYear)
+	h.expireDisks(desired, nextYear.Add(59*time.Minute))
+	h.expectRetained("data")
+	h.expireDisks(desired, nextYear.Add(time.Hour))
+	h.expectRetained()
+}
+
 func TestRetentionPeriodBeginsWithTheRecord(t *testing.T) {
 	h, desired := newDiskHost(t), unassigned(2)
 	h.retention.period, desired.ExpireDisks = time.Hour, true

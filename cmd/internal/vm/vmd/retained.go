@@ -115,6 +115,8 @@ func (d *retainedDisk) mayReturn(serial, revision uint32) bool {
 type retainedDisk struct {
 	publish.RetainedDisk
 	label *diskLabel
+	// isHeld is set if the disk is obsolete, but its VM has a loss that is not dismissed. Its period has then not begun.
+	isHeld bool
 }
 
 // list returns the retained disks, as the given records describe them. It ignores files that add did not name.
@@ -151,9 +153,11 @@ func (r retainedDisks) appendDisk(disks []retainedDisk, d publish.RetainedDisk, 
 	}
 	// A loss keeps all disks of its VM from expiring, because a cluster that has returned to an older table may not know
 	// which one is lost.
+	isHeld := false
 	switch record := records.Find(d.MachineID); {
 	case !isObsolete(d.Reason):
 	case record.Lost != 0:
+		isHeld = true
 		if l.Serial >= record.Lost {
 			d.Reason = publish.RetainedLost
 		}
@@ -162,7 +166,7 @@ func (r retainedDisks) appendDisk(disks []retainedDisk, d publish.RetainedDisk, 
 		times := []time.Time{cmp.Or(l.Obsolete, time.Now().Truncate(time.Second)), d.Since, info.ModTime()}
 		d.Expires = slices.MaxFunc(times, time.Time.Compare).UTC().Add(r.period)
 	}
-	return append(disks, retainedDisk{d, l})
+	return append(disks, retainedDisk{RetainedDisk: d, label: l, isHeld: isHeld})
 }
 
 // retentionReason says what the records show about a disk with the label l, which may be nil.
@@ -221,16 +225,16 @@ func (r retainedDisks) nextSerial(id uint64, identity publish.VirtualIdentity, r
 func (d *retainedDisk) expire(now, earliest time.Time) (left time.Duration, _ error) {
 	const never = time.Duration(math.MaxInt64)
 	if l := d.label; l != nil {
-		periodHasBegun := !l.Obsolete.IsZero()
+		periodHasBegun, mayExpire := !l.Obsolete.IsZero(), isObsolete(d.Reason) && !d.isHeld
 		switch {
-		case isObsolete(d.Reason) && !periodHasBegun:
+		case mayExpire && !periodHasBegun:
 			l.Obsolete = now.UTC()
 			l.Recorded = false
 			return retryMin, l.save(d.Path)
-		case d.Reason == publish.RetainedLost && l.Recorded: // The VM has a newer disk, so this one must not return by itself.
+		case d.isHeld && l.Recorded: // The VM has a newer disk, so this one must not return by itself.
 			l.Recorded = false
 			return retryMin, l.save(d.Path)
-		case !isObsolete(d.Reason) && periodHasBegun: // The VM may need the disk after all.
+		case !mayExpire && periodHasBegun: // The VM may need the disk after all.
 			l.Obsolete = time.Time{}
 			return retryMin, l.save(d.Path)
 		}
