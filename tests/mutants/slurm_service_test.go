@@ -22,7 +22,7 @@ var serviceMutants = []mutant{
 	},
 	{
 		name:    "the service ends the drain of an administrator",
-		patches: []patch{{serviceRules + "state.go", "	return isOurs\n", "	return isOurs || true\n"}},
+		patches: []patch{{serviceRules + "state.go", "&& (isOurs || ", "&& (isOurs || true || "}},
 		check:   serviceRulesTest + "TestCordonLastsWhileNodeIsLost", breaks: "keep out",
 	},
 	{

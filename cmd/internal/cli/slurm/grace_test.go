@@ -195,6 +195,25 @@ func TestCordonEndsOnlyWhenSlurmdAnswers(t *testing.T) {
 	}
 }
 
+// TestCordonOutlastsNoCommandUnnoticed uses the reasons that Slurm leaves after an administrator's commands.
+func TestCordonOutlastsNoCommandUnnoticed(t *testing.T) {
+	type outcome struct {
+		Verdict Verdict
+		Updates string
+	}
+	for reason, want := range map[string]outcome{
+		rollcallReason + " : reboot issued": {Fine, "RESUME"},
+		"":                                  {Fine, "RESUME"},
+		"new DIMMs":                         {OutOfUse, ""},
+	} {
+		nodes, d := []Node{{Name: "n1", State: "IDLE+" + cordonState, Reason: reason}}, document(true, map[string]view.State{"n1": view.Alive})
+		assessment := decide(nodes, d, facts{answers: map[string]probeResult{"n1": {answers: true}}}, defaultLimits())
+		if diff := cmp.Diff(want, outcome{assessment.Nodes[0].Verdict, updatesOf(assessment)}); diff != "" {
+			t.Errorf("the reason %q (-want +got):\n%s", reason, diff)
+		}
+	}
+}
+
 // TestNodeIsResumedWithoutItsDaemon lets only slurmd return, for which ReturnToService=1 would be enough.
 func TestNodeIsResumedWithoutItsDaemon(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -207,6 +226,8 @@ func TestNodeIsResumedWithoutItsDaemon(t *testing.T) {
 		"just back":   {view.Gone, false, []bool{false, true}, ""},
 		"interrupted": {view.Gone, false, []bool{true, false, true}, ""},
 		"rebooted":    {view.Gone, true, []bool{true, true}, ""},
+		"planned":     {view.Planned, false, []bool{true, true}, ""},
+		"left":        {view.Left, false, []bool{true, true}, ""},
 		"quarantined": {view.Quarantined, false, []bool{true, true}, ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -157,6 +157,8 @@ func (j *JudgedNode) judge(known *facts) Verdict {
 		ifAnswers, ifSilent = j.judgeDrain(), AwaitingSlurmd
 	case j.isCordoned() && !j.MemberState.Removed(): // An announcement, for example, does not bring the node back.
 		ifAnswers, ifSilent = Fine, Drained
+	case j.hasCordonState() && !j.MemberState.Removed(): // The reason was replaced, so only an administrator ends that state.
+		return OutOfUse
 	case !j.MemberState.Removed() || j.drainedByRollcall() && !j.crashAffectsJobs():
 		return j.judgeDrain()
 	case !j.crashAffectsJobs():
@@ -178,8 +180,9 @@ func (j *JudgedNode) judge(known *facts) Verdict {
 // mayReturnAlone reports whether a node with Rollcall's reason for DOWN must be resumed even if only its slurmd returns.
 // Without that reason, Slurm would use the node again with ReturnToService=1, unless the node has rebooted.
 func (j *JudgedNode) mayReturnAlone() bool {
-	isMissing := slices.Contains([]view.State{view.Gone, view.Left, view.Planned, view.Absent}, j.MemberState)
-	if j.Member == "" || !isMissing || !j.downedByRollcall() {
+	isMissing := slices.Contains([]view.State{view.Gone, view.Absent}, j.MemberState)
+	isAnnounced := j.expected || j.outage
+	if j.Member == "" || !isMissing || isAnnounced || !j.downedByRollcall() {
 		return false
 	}
 	r, _ := parseReason(j.Reason)

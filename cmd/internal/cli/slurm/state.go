@@ -62,19 +62,19 @@ const cordonState = "FAIL"
 // isCordoned reports whether Rollcall has set cordonState because the node was lost while it had jobs, and whether
 // nothing else drains it. The node may also be DOWN, because it keeps that state and its reason.
 func (n *Node) isCordoned() bool {
-	isMarked := false
 	for word := range strings.SplitSeq(n.State, "+") {
-		if strings.TrimSuffix(word, "*") == cordonState {
-			isMarked = true
-		} else if classify(word) == draining {
+		if classify(word) == draining && strings.TrimSuffix(word, "*") != cordonState {
 			return false
 		}
 	}
-	if !isMarked {
-		return false
-	}
-	_, isOurs := parseReason(n.Reason)
-	return isOurs
+	// A reboot through Slurm extends the reason, and its cancellation erases it, but neither ends the state. An
+	// administrator cannot set the state without a reason.
+	_, isOurs := parseReason(strings.TrimSuffix(n.Reason, " : reboot issued"))
+	return n.hasCordonState() && (isOurs || n.Reason == "")
+}
+
+func (n *Node) hasCordonState() bool {
+	return slices.Contains(strings.Split(strings.ReplaceAll(n.State, "*", ""), "+"), cordonState)
 }
 
 // isHeldBack reports whether Slurm or a health check has drained the node while it had Rollcall's reason.
