@@ -107,6 +107,16 @@ var jobMutants = []mutant{
 		check:   jobWrapperTest + "TestKilledLauncherOfRestartIsNoSuccess", breaks: "in doubt",
 	},
 	{
+		name:    "a launcher that returns 0 after the script's signal has succeeded",
+		patches: []patch{{jobWrapper + "launchers.go", "status == 0 && !wasCutShort:", "status == 0 && (true || !wasCutShort):"}},
+		check:   jobWrapperTest + "TestKilledLauncherOfRestartIsNoSuccess", breaks: "succeeded",
+	},
+	{
+		name:    "a restarted script may exit before its launcher",
+		patches: []patch{{jobWrapper + "launchers.go", "l.hasUnclear || !run.isDispensable()", "l.hasUnclear || false && !run.isDispensable()"}},
+		check:   jobWrapperTest + "TestRestartIsJudgedByItsLaunchers", breaks: "want:in doubt",
+	},
+	{
 		name:    "a script on a healthy node uses no other node",
 		patches: []patch{{jobWrapper + "reach.go", "hosts == nil || !staysThere && !isUnreachable", "hosts == nil || false && isUnreachable"}},
 		check:   jobWrapperTest + "TestOnlyEvidenceClearsFailedLauncher", breaks: "run.sh",

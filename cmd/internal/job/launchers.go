@@ -45,7 +45,8 @@ type launcherWatch struct {
 	// unfinished holds the hosts of the launchers that have ended without their result since the job last had all its
 	// nodes. The value is true if one of those launchers has failed by itself.
 	unfinished map[destination]bool
-	// hasUnclear is true once a launcher has failed after a warning of the time limit, which may have been its answer.
+	// hasUnclear is true once a launcher has failed after a warning of the time limit, which may have been its answer, or
+	// once the script has exited before a launcher that it needs.
 	hasUnclear bool
 }
 
@@ -66,7 +67,9 @@ type launcherRun struct {
 
 // isDispensable reports whether the script may end the launcher, or leave it running, and still have all its results.
 // Any other launcher may have been cut short at a deadline that it missed only because the job has fewer nodes.
-func (r *launcherRun) isDispensable() bool { return r.isCompanion && !r.isOverdue }
+func (r *launcherRun) isDispensable() bool {
+	return launch.IsMonitor(r.argv) || (r.isCompanion && !r.isOverdue)
+}
 
 func newLauncherWatch() *launcherWatch {
 	return &launcherWatch{running: map[proctree.Process]*launcherRun{}, unfinished: map[destination]bool{}}
@@ -162,9 +165,11 @@ func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, sender p
 	wasStepKilled := slices.Contains([]syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}, syscall.Signal(status.ExitStatus()-signalBase))
 	wasCanceled := run.mayBeCanceled && wasStepKilled
 	wasEnded := sender != proctree.NoSender || status.Signal() == syscall.SIGKILL || wasCanceled
+	// The code 0 does not show that a launcher has finished, because MPICH's mpiexec also returns it after a signal.
+	wasCutShort := sender == proctree.InsideSender && !run.isDispensable() && (run.isOverdue || !run.isWarned)
 	hasFailed := false
 	switch {
-	case status == 0:
+	case status == 0 && !wasCutShort:
 		l.hasEnded = true
 		if !wasEnded {
 			l.noteSuccess(run)
@@ -189,11 +194,27 @@ func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, sender p
 	return hasFailed && l.isRestart
 }
 
-// noteSuccess makes the running launchers companions of one that has succeeded. A remote shell does that for no step,
-// because scripts use it to look after their main step.
+// noteSuccess makes the running launchers companions of one that has succeeded. A monitor does that for no launcher,
+// and a remote shell for no step, because scripts use both to look after their main step.
 func (l *launcherWatch) noteSuccess(run *launcherRun) {
+	if launch.IsMonitor(run.argv) {
+		return
+	}
 	for _, other := range l.running {
 		other.isCompanion = other.isCompanion || run.hasStep || !other.hasStep
+	}
+}
+
+// noteExit records that the script has exited. A launcher that still runs may be one that the script has just cut short.
+// It accepts a nil receiver.
+func (l *launcherWatch) noteExit() {
+	if l == nil {
+		return
+	}
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	for _, run := range l.running {
+		l.hasUnclear = l.hasUnclear || !run.isDispensable()
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 
 // fakeLaunchers creates launchers that run their last argument in a child. The directory module is not in PATH.
 func fakeLaunchers(t *testing.T) {
-	const launcher = `for code; do :; done; trap 'exit 137' TERM; sh -c "$code" & wait $!`
+	const launcher = `for code; do :; done; trap 'exit ${CODE_AFTER_TERM-137}' TERM; sh -c "$code" & wait $!`
 	fakeCommands(t, map[string]string{"srun": launcher, "ssh": launcher, "scancel": ": >canceled", "strace": "true"})
 	check(t, os.Mkdir("module", 0o700))
 	check(t, os.WriteFile("module/mpirun", []byte("#!/bin/sh\n"+launcher), 0o700))
@@ -48,6 +48,7 @@ func runRestart(t *testing.T, script string, mustOverlap bool) (result string) {
 		tree.Reap()
 		return tree.Exited || l.firstFailure() != ""
 	})
+	l.noteExit()
 	switch {
 	case l.haveAllSucceeded():
 		return "succeeded"
@@ -94,6 +95,12 @@ func TestRestartIsJudgedByItsLaunchers(t *testing.T) {
 		{script: monitor + "srun true; kill -KILL $!; wait", want: "succeeded"},
 		{script: "srun true; " + monitor + "pid=$!; (sleep 0.1; kill $pid) & wait", want: "stopped"},
 		{script: monitor + "ssh n2 true; kill $!; wait", want: "stopped"},
+		{script: "CODE_AFTER_TERM=0 " + monitor + "srun true; kill $!; wait", want: "succeeded"},
+		{script: "srun true; " + monitor, want: "in doubt"},
+		{script: monitor + "srun true", want: "succeeded"},
+		{script: "srun true; echo ': >running; while :; do sleep 0.01; done' >vmstat; (exec -a srun sh vmstat) & " + awaitFile +
+			"kill $!; wait", want: "succeeded"},
+		{script: monitor + "(exec -a srun true nvidia-smi); kill $!; wait", want: "stopped"},
 		{script: "srun true; srun ': >warned; while [ -e warned ]; do sleep 0.01; done; exit 99'", want: "in doubt"},
 		{script: `[ "$SLURM_OVERLAP$SLURM_MEM_PER_CPU" = 100 ] && srun true &&
 			srun '[ "$SLURM_OVERLAP,$SLURM_MEM_PER_CPU,$SLURM_MEM_PER_NODE" = 1,,0 ]'`, mustOverlap: true, want: "succeeded"},
@@ -105,11 +112,17 @@ func TestRestartIsJudgedByItsLaunchers(t *testing.T) {
 	}
 }
 
-// TestKilledLauncherOfRestartIsNoSuccess kills the only launcher as Python's subprocess.run does after its timeout.
-// The script may continue, because no tracer can hold a process that SIGKILL has ended.
+// TestKilledLauncherOfRestartIsNoSuccess ends the only launcher as Python's subprocess.run does after its timeout, and lets
+// it exit with 0 as MPICH's mpiexec does. The script may continue, because the tracer cannot hold such a launcher.
 func TestKilledLauncherOfRestartIsNoSuccess(t *testing.T) {
-	if got := runRestart(t, monitor+"kill -KILL $!; wait", false); got != "stopped" && got != "failed, and continued" {
-		t.Errorf("got %q", got)
+	for _, script := range []string{
+		monitor + "kill -KILL $!; wait",
+		"CODE_AFTER_TERM=0 " + monitor + "kill $!; wait",
+		"CODE_AFTER_TERM=0 timeout 0.5 srun 'sleep 600'",
+	} {
+		if got := runRestart(t, script, false); got != "stopped" && got != "failed, and continued" {
+			t.Errorf("%s: got %q", script, got)
+		}
 	}
 }
 

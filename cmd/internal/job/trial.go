@@ -33,6 +33,12 @@ func (t *trial) hasFailed() bool { return t != nil && t.cause() != "" }
 // cause returns why the restart has failed, or "".
 func (t *trial) cause() string { return cmp.Or(t.failure, t.launchers.firstFailure()) }
 
+func (t *trial) noteExit() {
+	if t != nil {
+		t.launchers.noteExit()
+	}
+}
+
 func (t *trial) stopWatching() {
 	if t != nil {
 		t.cancel()

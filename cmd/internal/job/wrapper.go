@@ -210,6 +210,7 @@ func (w *wrapper) observe(in *policy.Input) {
 	if in.Canceled = w.canceled != 0; w.tree != nil {
 		w.watchScript()
 		if w.tree.Exited { // Slurm would end the launchers that the command has left behind.
+			w.trial.noteExit()
 			w.tree.Untrace()
 		}
 		in.Process = policy.Process{Exited: w.tree.Exited, Failed: w.tree.Status != 0, Empty: w.tree.Empty, IsUnaffected: w.Script && !w.isAffected}

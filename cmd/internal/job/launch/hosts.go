@@ -12,9 +12,21 @@ import (
 // sshSyntax has the options of OpenSSH's client, except for those that lead through other hosts.
 var sshSyntax = newSyntax(true, map[int]string{0: `4 6 A a C f K k n q T t v X x Y`, 1: `c E e i l m o p`})
 
+// monitors lists system programs that only observe a node.
+var monitors = strings.Fields(`dstat free iostat mpstat nvidia-smi pidstat ps rocm-smi sar top uptime vmstat`)
+
 // localTools lists system programs that run no command of their user, and therefore no launcher.
-var localTools = strings.Fields(`cat cd chmod cp date df dstat du echo false free grep hostname iostat kill killall ln ls mail mkdir
-	mpstat mv nvidia-smi pidstat pkill ps rm rmdir rocm-smi sar sbatch sleep squeue tail test top touch true uptime vmstat`)
+var localTools = slices.Concat(monitors, strings.Fields(`cat cd chmod cp date df du echo false grep hostname kill killall ln ls mail
+	mkdir mv pkill rm rmdir sbatch sleep squeue tail test touch true`))
+
+// IsMonitor reports whether a command of srun only observes its nodes, and so does none of the job's work.
+func IsMonitor(argv []string) bool {
+	if !IsSrun(argv) {
+		return false
+	}
+	_, program, err := srunSyntax.split(argv[1:])
+	return err == nil && !slices.Contains(program, ":") && isSystemProgram(program[0], monitors)
+}
 
 // NamedHosts returns the hosts on which a command of srun or ssh starts its program, or nil if they are not known. The
 // result staysThere is false if that program may in turn run a launcher, as any script may.
@@ -39,12 +51,12 @@ func hasOnlyLocalTools(line string) bool {
 	commands := strings.FieldsFunc(strings.ReplaceAll(line, ">&", ">"), func(c rune) bool { return strings.ContainsRune(";&|(`\n", c) })
 	return len(commands) > 0 && !slices.ContainsFunc(commands, func(command string) bool {
 		words := strings.Fields(command)
-		return len(words) > 0 && !isLocalTool(words[0])
+		return len(words) > 0 && !isSystemProgram(words[0], localTools)
 	})
 }
 
-func isLocalTool(program string) bool {
-	return slices.Contains(localTools, strings.TrimPrefix(strings.TrimPrefix(program, "/usr"), "/bin/"))
+func isSystemProgram(program string, names []string) bool {
+	return slices.Contains(names, strings.TrimPrefix(strings.TrimPrefix(program, "/usr"), "/bin/"))
 }
 
 // hostsOfSrun needs a count besides the list of nodes, because Slurm adds nodes until it has reached the job's count.
@@ -58,5 +70,5 @@ func hostsOfSrun(args []string) (hosts []string, staysThere bool) {
 	if n, invalid := strconv.Atoi(count.value); err != nil || invalid != nil || n > len(hosts) {
 		return nil, false
 	}
-	return hosts, isLocalTool(program[0])
+	return hosts, isSystemProgram(program[0], localTools)
 }
