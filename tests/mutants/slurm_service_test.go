@@ -22,7 +22,7 @@ var serviceMutants = []mutant{
 	},
 	{
 		name:    "the service ends the drain of an administrator",
-		patches: []patch{{serviceRules + "state.go", "&& (isOurs || ", "&& (isOurs || true || "}},
+		patches: []patch{{serviceRules + "state.go", "n.hasCordonState() && isOurs", "n.hasCordonState() && (isOurs || true)"}},
 		check:   serviceRulesTest + "TestCordonLastsWhileNodeIsLost", breaks: "keep out",
 	},
 	{

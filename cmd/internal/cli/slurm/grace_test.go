@@ -203,7 +203,7 @@ func TestCordonOutlastsNoCommandUnnoticed(t *testing.T) {
 	}
 	for reason, want := range map[string]outcome{
 		rollcallReason + " : reboot issued": {Fine, "RESUME"},
-		"":                                  {Fine, "RESUME"},
+		"":                                  {OutOfUse, ""},
 		"new DIMMs":                         {OutOfUse, ""},
 	} {
 		nodes, d := []Node{{Name: "n1", State: "IDLE+" + cordonState, Reason: reason}}, document(true, map[string]view.State{"n1": view.Alive})

@@ -157,7 +157,7 @@ func (j *JudgedNode) judge(known *facts) Verdict {
 		ifAnswers, ifSilent = j.judgeDrain(), AwaitingSlurmd
 	case j.isCordoned() && !j.MemberState.Removed(): // An announcement, for example, does not bring the node back.
 		ifAnswers, ifSilent = Fine, Drained
-	case j.hasCordonState() && !j.MemberState.Removed(): // The reason was replaced, so only an administrator ends that state.
+	case j.hasCordonState() && !j.MemberState.Removed(): // The reason was replaced or erased, so only an administrator ends that state.
 		return OutOfUse
 	case !j.MemberState.Removed() || j.drainedByRollcall() && !j.crashAffectsJobs():
 		return j.judgeDrain()

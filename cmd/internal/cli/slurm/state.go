@@ -67,10 +67,9 @@ func (n *Node) isCordoned() bool {
 			return false
 		}
 	}
-	// A reboot through Slurm extends the reason, and its cancellation erases it, but neither ends the state. An
-	// administrator cannot set the state without a reason.
+	// A reboot through Slurm extends the reason, but does not end the state.
 	_, isOurs := parseReason(strings.TrimSuffix(n.Reason, " : reboot issued"))
-	return n.hasCordonState() && (isOurs || n.Reason == "")
+	return n.hasCordonState() && isOurs
 }
 
 func (n *Node) hasCordonState() bool {
