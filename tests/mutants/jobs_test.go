@@ -109,7 +109,7 @@ var jobMutants = []mutant{
 	{
 		name:    "a launcher that returns 0 after the script's signal has succeeded",
 		patches: []patch{{jobWrapper + "launchers.go", "status == 0 && !wasCutShort:", "status == 0 && (true || !wasCutShort):"}},
-		check:   jobWrapperTest + "TestKilledLauncherOfRestartIsNoSuccess", breaks: "succeeded",
+		check:   jobWrapperTest + "TestRestartIsJudgedByItsLaunchers", breaks: "CODE_AFTER_TERM=0 timeout",
 	},
 	{
 		name:    "a restarted script may exit before its launcher",

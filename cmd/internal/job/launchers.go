@@ -166,7 +166,7 @@ func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, sender p
 	wasCanceled := run.mayBeCanceled && wasStepKilled
 	wasEnded := sender != proctree.NoSender || status.Signal() == syscall.SIGKILL || wasCanceled
 	// The code 0 does not show that a launcher has finished, because MPICH's mpiexec also returns it after a signal.
-	wasCutShort := sender == proctree.InsideSender && !run.isDispensable() && (run.isOverdue || !run.isWarned)
+	wasCutShort := (sender == proctree.InsideSender || run.isOverdue) && !run.isDispensable()
 	hasFailed := false
 	switch {
 	case status == 0 && !wasCutShort:

@@ -95,6 +95,11 @@ func TestRestartIsJudgedByItsLaunchers(t *testing.T) {
 		{script: monitor + "srun true; kill -KILL $!; wait", want: "succeeded"},
 		{script: "srun true; " + monitor + "pid=$!; (sleep 0.1; kill $pid) & wait", want: "stopped"},
 		{script: monitor + "ssh n2 true; kill $!; wait", want: "stopped"},
+		{script: "CODE_AFTER_TERM=0 timeout 0.5 srun 'sleep 600'", want: "stopped"},
+		{script: "CODE_AFTER_TERM=0 " + monitor + "kill $!; wait", want: "stopped"},
+		{script: "CODE_AFTER_TERM=0 " + monitor + ": >warned; while [ -e warned ]; do sleep 0.01; done; kill $!; wait", want: "in doubt"},
+		{script: `(exec -a srun sh -c 'trap "exit 0" USR1; : >running; while :; do sleep 0.01; done') & ` + awaitFile +
+			"kill -USR1 $!; wait", want: "succeeded"},
 		{script: "CODE_AFTER_TERM=0 " + monitor + "srun true; kill $!; wait", want: "succeeded"},
 		{script: "srun true; " + monitor, want: "in doubt"},
 		{script: monitor + "srun true", want: "succeeded"},
@@ -112,17 +117,11 @@ func TestRestartIsJudgedByItsLaunchers(t *testing.T) {
 	}
 }
 
-// TestKilledLauncherOfRestartIsNoSuccess ends the only launcher as Python's subprocess.run does after its timeout, and lets
-// it exit with 0 as MPICH's mpiexec does. The script may continue, because the tracer cannot hold such a launcher.
+// TestKilledLauncherOfRestartIsNoSuccess kills the only launcher as Python's subprocess.run does after its timeout.
+// The script may continue, because no tracer can hold a process that SIGKILL has ended.
 func TestKilledLauncherOfRestartIsNoSuccess(t *testing.T) {
-	for _, script := range []string{
-		monitor + "kill -KILL $!; wait",
-		"CODE_AFTER_TERM=0 " + monitor + "kill $!; wait",
-		"CODE_AFTER_TERM=0 timeout 0.5 srun 'sleep 600'",
-	} {
-		if got := runRestart(t, script, false); got != "stopped" && got != "failed, and continued" {
-			t.Errorf("%s: got %q", script, got)
-		}
+	if got := runRestart(t, monitor+"kill -KILL $!; wait", false); got != "stopped" && got != "failed, and continued" {
+		t.Errorf("got %q", got)
 	}
 }
 

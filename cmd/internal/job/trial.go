@@ -161,5 +161,5 @@ func (w *wrapper) endFailedRestart() bool {
 		return false
 	}
 	w.log.printf("the restarted command has failed")
-	return w.requeue()
+	return w.requeue() || w.tree.Status == 0 // The script's 0 must not pass for a success.
 }

@@ -38,6 +38,8 @@ type Sender int
 const (
 	// NoSender means that no other process has sent such a signal.
 	NoSender Sender = iota
+	// InsideNotifier means that the tree has sent only SIGUSR1 or SIGUSR2, which may merely ask for a checkpoint.
+	InsideNotifier
 	// InsideSender is the caller or one of its descendants.
 	InsideSender
 	// OutsideSender is any other process, such as the scheduler's daemon.

@@ -289,10 +289,14 @@ func (r *tracer) checkPrivileges(pid int) {
 }
 
 // handleExit runs before a thread of an awaited process exits, and reports whether it may do so. A thread that exits
-// alone has the status 0.
+// alone has the status 0, so that status counts only for the main thread of a process that its tree has told to end.
 func (r *tracer) handleExit(thread int, t *task) bool {
 	status, err := unix.PtraceGetEventMsg(thread)
-	return err != nil || status == 0 || t.awaited == nil || !r.end(t.awaited, unix.WaitStatus(status))
+	if err != nil || t.awaited == nil {
+		return true
+	}
+	obeysSignal := thread == t.awaited.pid && t.awaited.sender == InsideSender
+	return (status == 0 && !obeysSignal) || !r.end(t.awaited, unix.WaitStatus(status))
 }
 
 func (r *tracer) end(a *awaited, status unix.WaitStatus) (mustHold bool) {
@@ -333,7 +337,12 @@ func (t *task) noteSignal(info *signalInfo) {
 	const sentByKill = 0 // This is SI_USER.
 	isFromOther := t.awaited != nil && info.Code == sentByKill && int(info.Sender) != t.awaited.pid
 	if isFromOther && slices.Contains(endingSignals, syscall.Signal(info.Signal)) {
-		t.awaited.sender = max(t.awaited.sender, classifySender(int(info.Sender)))
+		sender := classifySender(int(info.Sender))
+		isNotice := slices.Contains([]syscall.Signal{syscall.SIGUSR1, syscall.SIGUSR2}, syscall.Signal(info.Signal))
+		if sender == InsideSender && isNotice {
+			sender = InsideNotifier
+		}
+		t.awaited.sender = max(t.awaited.sender, sender)
 	}
 }
 

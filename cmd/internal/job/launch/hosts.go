@@ -13,7 +13,7 @@ import (
 var sshSyntax = newSyntax(true, map[int]string{0: `4 6 A a C f K k n q T t v X x Y`, 1: `c E e i l m o p`})
 
 // monitors lists system programs that only observe a node.
-var monitors = strings.Fields(`dstat free iostat mpstat nvidia-smi pidstat ps rocm-smi sar top uptime vmstat`)
+var monitors = strings.Fields(`dstat free iostat mpstat nvidia-smi ps rocm-smi sar top uptime vmstat`)
 
 // localTools lists system programs that run no command of their user, and therefore no launcher.
 var localTools = slices.Concat(monitors, strings.Fields(`cat cd chmod cp date df du echo false grep hostname kill killall ln ls mail
