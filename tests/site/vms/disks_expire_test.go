@@ -74,7 +74,10 @@ func TestAbandonWithoutAnyImageKeepsTheDisk(t *testing.T) {
 	s.must(os.Rename(s.images+"/a.img", s.images+"/away"))
 	s.loseKeptImages()
 	s.order("vc", "start", "db1")
-	s.decideAfter("is missing", "abandon")
+	s.require("db1 waits for its image", func() bool { return strings.Contains(s.db1().Why, "is missing") })
+	if out, err := s.try("vc", "disks", "abandon", "db1"); err == nil || !strings.Contains(out, "a.img") {
+		t.Error("vc disks abandon was not refused for lack of the image")
+	}
 	time.Sleep(4 * time.Second)
 	s.show()
 	s.must(os.Rename(s.images+"/away", s.images+"/a.img"))
