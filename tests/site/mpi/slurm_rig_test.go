@@ -3,6 +3,7 @@ package mpi
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -119,6 +120,10 @@ func adaptToSite(script string) string {
 		}
 		return line + "\nexport PATH=$HOME/module:$PATH"
 	})
+	// Open MPI 5's daemon crashes if srun passes it no environment, even in a plain job.
+	if _, err := exec.LookPath("prted"); err == nil && strings.Contains(script, "mpirun") {
+		return script
+	}
 	return strings.Replace(script, "\n", "\n#SBATCH --export=NONE\n", 1)
 }
 
