@@ -33,7 +33,7 @@ func startStepManagers(t *testing.T) *slurm {
 }
 
 // heldTask records its start, and runs until the job is released.
-const heldTask = "sh -c 'hostname >>started; while [ -e hold ]; do sleep 0.2; done; hostname >>results'"
+const heldTask = "sh -c 'hostname -s >>started; while [ -e hold ]; do sleep 0.2; done; hostname -s >>results'"
 
 func (s *slurm) awaitTasks(count int) {
 	s.Helper()
