@@ -36,9 +36,10 @@ func TestJobIsJudgedByItsLaunchers(t *testing.T) {
 		"stopped monitor": {header + "[ $SLURM_NNODES = 2 ] || { echo >blocked; sleep 600; }\n" +
 			localStep + "sh -c ': >running; exec sleep 600' &\n" +
 			"until [ -e running ]; do sleep 0.1; done; " + localStep + "true; kill $!; wait\n" + done, "COMPLETED 0: 2\n"},
-		"watchdog":                {header + work + "srun sleep 600 & pid=$!\n(sleep 3; kill $pid) &\nwait\n" + done, "requeued"},
-		"watchdog without wait":   {header + work + "srun sleep 600 & pid=$!\nsleep 3\nkill $pid\n" + done, "requeued"},
-		"timeout around a script": {header + work + "timeout 3 sh -c 'srun sleep 600; true'\n" + done, "requeued"},
+		"watchdog": {header + work + "srun sleep 600 & pid=$!\n(sleep 3; kill $pid) &\nwait\n" + done, "requeued"},
+		// These two scripts do not wait for their launcher, so they reach their end before it has failed.
+		"watchdog without wait":   {header + work + "srun sleep 600 & pid=$!\nsleep 3\nkill $pid\n", "requeued"},
+		"timeout around a script": {header + work + "timeout 3 sh -c 'srun sleep 600; true'\ntrue\n", "requeued"},
 		"monitor on any node": {header + "[ $SLURM_NNODES = 2 ] || srun --overlap -N1 -n1 sh -c ': >running; exec sleep 600' &\n" +
 			"until [ -e running ]; do sleep 0.1; done\n" + idle + "sleep 0.5\n" + localStep + "true; kill $!; wait\n" + done, "COMPLETED 0: 3\n"},
 		"failed driver": {header + idle + "sleep 0.5\n" + localStep + "sh -c 'exit '$((SLURM_NNODES - 2)) &&\n" +
