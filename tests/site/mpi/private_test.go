@@ -86,8 +86,8 @@ func TestPrivateClusterEndsWithItsJob(t *testing.T) {
 		"scancel ID", "scancel --batch --signal=KILL ID", "scancel --full --signal=TERM ID", "scontrol requeuehold ID", "kill -KILL WRAPPER",
 	} {
 		s := first.otherJob()
-		s.enqueue(header + "srun rollcall wait 'n[01-04]' alive && echo $PPID > wrapper; srun sleep 600")
-		s.until("the job runs", func() bool { return strings.HasSuffix(s.read("wrapper"), "\n") })
+		s.enqueue(header + "srun rollcall wait 'n[01-04]' alive && echo $PPID > wrapper && srun sh -c 'echo >>started; exec sleep 600'")
+		s.awaitTasks(4) // If a job ends while a step starts, srun itself waits for KillWait.
 		s.expectQuickEnd(strings.NewReplacer("ID", s.id, "WRAPPER", strings.TrimSpace(s.read("wrapper"))).Replace(end))
 	}
 }
