@@ -18,6 +18,7 @@ type bench struct {
 	finding    Finding    // finding answers every inquiry.
 	allocation Allocation // allocation answers every request for one.
 	steps      int
+	events     []Event
 }
 
 func newBench(role Role) *bench {
@@ -56,6 +57,7 @@ func (b *bench) run(d time.Duration) Output {
 }
 
 func (b *bench) answer(out Output) {
+	b.events = append(b.events, out.Events...)
 	if b.in.Report, b.in.Ledger, b.in.Allocation = nil, nil, nil; out.Inquire != nil {
 		b.in.Report = &Report{AskedAt: b.in.Now, Findings: map[int]Finding{}}
 	}
@@ -228,6 +230,31 @@ func TestRestartFollowsTheAllocation(t *testing.T) {
 		if out := b.awaitOutcome(); out.Start == nil || !slices.Equal(out.Start.Nodes, c.want) {
 			t.Errorf("%s: got %+v, want a start on %v", c.name, out, c.want)
 		}
+	}
+}
+
+func TestRequeueBlamesNoHealthyNode(t *testing.T) {
+	b := newBench(Launcher)
+	b.Restarts, b.Scheduled, b.allocation.Removed = 1, true, []int{0, 1, 2}
+	b.show(1, 0, 1)
+	var lost []string
+	for end := b.in.Now + time.Minute; b.in.Now < end; {
+		out := b.run(time.Minute)
+		if out.Start != nil {
+			t.Fatal("the job has restarted without nodes")
+		}
+		if out.Terminate {
+			b.in.Process = Process{Exited: true, Failed: true, Empty: true}
+		}
+		if out.Exit != Continue {
+			break
+		}
+	}
+	for _, e := range b.events {
+		lost = append(lost, e.Nodes...)
+	}
+	if want := []string{b.Nodes[1].Name}; !slices.Equal(lost, want) {
+		t.Errorf("the events name %v, want %v", lost, want)
 	}
 }
 

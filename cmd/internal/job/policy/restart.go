@@ -37,11 +37,18 @@ func (m *Machine) applyAllocation(a *Allocation) {
 	m.remove(a.Removed)
 }
 
-// remove records that the scheduler has taken nodes away from the job.
+// remove records that the scheduler has taken nodes away from the job. A requeue takes all of them, so the events then
+// name only those that do not answer.
 func (m *Machine) remove(nodes []int) {
+	const why = "the scheduler has removed it from the job"
 	for _, i := range nodes {
-		if m.nodes[i].removed = true; m.nodes[i].needed {
-			m.lose(&m.nodes[i], "the scheduler has removed it from the job")
+		n := &m.nodes[i]
+		switch n.removed = true; {
+		case !n.needed || isLost(n):
+		case len(nodes) == len(m.nodes) && m.isReachable(n):
+			n.loss, m.lostAt = why, m.now
+		default:
+			m.lose(n, why)
 		}
 	}
 }
