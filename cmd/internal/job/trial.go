@@ -78,9 +78,14 @@ func (s *setup) tracesRestart(isBatchJob bool) bool {
 	return s.line == nil && s.ownsJob() && (isBatchJob || s.Script)
 }
 
-// isBlocked reports whether an old step may hold resources on the nodes of a plan while it waits for a lost node.
+// isBlocked reports whether an old step may hold resources on the nodes of a plan while it waits for a lost node. It
+// asks again after a failed request, because the doubt would cost a script with parallel steps its restart.
 func (s *setup) isBlocked(ctx context.Context, p *policy.Plan) bool {
+	const retryTime, pause = 5 * time.Second, time.Second
 	steps, err := s.slurm.Steps(ctx)
+	for end := time.Now().Add(retryTime); err != nil && time.Now().Before(end) && interruptible.Sleep(ctx, pause); {
+		steps, err = s.slurm.Steps(ctx)
+	}
 	nodes := slices.Sorted(slices.Values(s.slurmNamesOf(p.Nodes)))
 	isKept := func(node string) bool { _, found := slices.BinarySearch(nodes, node); return found }
 	return err != nil || slices.ContainsFunc(steps, func(s slurm.StepStatus) bool {
