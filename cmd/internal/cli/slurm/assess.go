@@ -208,9 +208,12 @@ func (as *Assessment) updates(confirmed bool) []*update {
 		}
 	}
 	for _, j := range as.WithVerdict(SetDown) {
-		if j.keepsReason() {
+		switch {
+		case j.keepsReason():
 			add("DOWN", j.Reason, j)
-		} else {
+		case j.hasCordonState() && j.Reason == "": // With the service's own reason, the node would be resumed.
+			add("DOWN", "failing for an unknown reason", j)
+		default:
 			r := as.removed.reasonFor(j, as.View)
 			r.confirmed = confirmed
 			add("DOWN", r.String(), j)

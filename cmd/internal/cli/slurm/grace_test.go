@@ -195,6 +195,17 @@ func TestCordonEndsOnlyWhenSlurmdAnswers(t *testing.T) {
 	}
 }
 
+func TestFailingNodeWithoutReasonIsNotClaimed(t *testing.T) {
+	node := JudgedNode{Node: Node{Name: "n1", State: "IDLE+" + cordonState}, Verdict: SetDown}
+	updates := (&Assessment{Nodes: []JudgedNode{node}}).updates(false)
+	if len(updates) != 1 || updates[0].state != "DOWN" {
+		t.Fatalf("got %+v, want DOWN", updates)
+	}
+	if _, isOurs := parseReason(updates[0].reason); isOurs || updates[0].reason == "" {
+		t.Errorf("the node gets the reason %q", updates[0].reason)
+	}
+}
+
 // TestCordonOutlastsNoCommandUnnoticed uses the reasons that Slurm leaves after an administrator's commands.
 func TestCordonOutlastsNoCommandUnnoticed(t *testing.T) {
 	type outcome struct {
