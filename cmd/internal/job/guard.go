@@ -181,7 +181,7 @@ func (g *guard) readAllocation(ctx context.Context, node string) policy.Allocati
 	// The list of a job that is completing also lacks the healthy nodes that have finished.
 	isScriptLost := !a.HasNoScript && !status.IsCompleting && !slices.Contains(status.Nodes, status.BatchHost)
 	if status.WasRequeued || isScriptLost {
-		a.Removed = []int{outerIndex}
+		a.Removed, a.WasRequeued = []int{outerIndex}, status.WasRequeued
 	}
 	return a
 }

@@ -30,6 +30,7 @@ func (s *setup) readAllocation(ctx context.Context) policy.Allocation {
 // allocationOf translates what Slurm has reported about the job.
 func (s *setup) allocationOf(ctx context.Context, status *slurm.Status) (a policy.Allocation) {
 	a.Obstacle, a.Removed = s.obstacle(ctx, status.BatchHost != ""), s.findRemoved(ctx, status)
+	a.WasRequeued = status.WasRequeued
 	var used []string
 	if s.config.UsesSubset {
 		steps, _ := s.slurm.Steps(ctx) // The machine repeats the question.

@@ -235,7 +235,7 @@ func TestRestartFollowsTheAllocation(t *testing.T) {
 
 func TestRequeueBlamesNoHealthyNode(t *testing.T) {
 	b := newBench(Launcher)
-	b.Restarts, b.Scheduled, b.allocation.Removed = 1, true, []int{0, 1, 2}
+	b.Restarts, b.Scheduled, b.allocation = 1, true, Allocation{Removed: []int{0, 1, 2}, WasRequeued: true}
 	b.show(1, 0, 1)
 	var lost []string
 	for end := b.in.Now + time.Minute; b.in.Now < end; {

@@ -34,22 +34,34 @@ func (m *Machine) applyAllocation(a *Allocation) {
 			m.nodes[i].needed = true
 		}
 	}
+	if a.WasRequeued {
+		m.excuseRequeued(a.Removed)
+	}
 	m.remove(a.Removed)
 }
 
-// remove records that the scheduler has taken nodes away from the job. A requeue takes all of them, so the events then
-// name only those that do not answer.
+// remove records that the scheduler has taken nodes away from the job.
 func (m *Machine) remove(nodes []int) {
-	const why = "the scheduler has removed it from the job"
+	for _, i := range nodes {
+		if m.nodes[i].removed = true; m.nodes[i].needed {
+			m.lose(&m.nodes[i], "the scheduler has removed it from the job")
+		}
+	}
+}
+
+// excuseRequeued ends the job on the nodes that a requeue has taken although they answer, without an event that would
+// name them as failed.
+func (m *Machine) excuseRequeued(nodes []int) {
+	const why = "the scheduler has requeued the job"
+	isNew := false
 	for _, i := range nodes {
 		n := &m.nodes[i]
-		switch n.removed = true; {
-		case !n.needed || isLost(n):
-		case len(nodes) == len(m.nodes) && m.isReachable(n):
-			n.loss, m.lostAt = why, m.now
-		default:
-			m.lose(n, why)
+		if n.needed && !isLost(n) && (i == m.Self || m.isReachable(n) && n.finding != Silent) {
+			n.loss, m.lostAt, isNew = why, m.now, true
 		}
+	}
+	if isNew {
+		m.decidef("%s; ending this run", why)
 	}
 }
 

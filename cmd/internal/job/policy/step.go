@@ -134,6 +134,8 @@ type Allocation struct {
 	Obstacle string
 	// IsHandled is true if the job's script has asked for the exit code of a loss, in place of a requeue.
 	IsHandled bool
+	// WasRequeued is true if the scheduler has requeued the job. Removed then also lists healthy nodes.
+	WasRequeued bool
 	// IsEnding is true if the scheduler is ending the job, and waits for its processes on the wrapper's node.
 	IsEnding bool
 	// HoldsNode is true if the job runs or ends on a guard's node, so that the scheduler cannot start it again yet.
