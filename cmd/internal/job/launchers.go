@@ -166,7 +166,8 @@ func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, sender p
 	wasCanceled := run.mayBeCanceled && wasStepKilled
 	wasEnded := sender != proctree.NoSender || status.Signal() == syscall.SIGKILL || wasCanceled
 	// The code 0 does not show that a launcher has finished, because MPICH's mpiexec also returns it after a signal.
-	wasCutShort := (sender == proctree.InsideSender || run.isOverdue) && !run.isDispensable()
+	isPassedOn := sender == proctree.InsideNotifier && run.isWarned // A trap has relayed the owner's signal.
+	wasCutShort := (sender.IsInside() && !isPassedOn || run.isOverdue) && !run.isDispensable()
 	hasFailed := false
 	switch {
 	case status == 0 && !wasCutShort:

@@ -99,7 +99,9 @@ func TestRestartIsJudgedByItsLaunchers(t *testing.T) {
 		{script: "CODE_AFTER_TERM=0 " + monitor + "kill $!; wait", want: "stopped"},
 		{script: "CODE_AFTER_TERM=0 " + monitor + ": >warned; while [ -e warned ]; do sleep 0.01; done; kill $!; wait", want: "in doubt"},
 		{script: `(exec -a srun sh -c 'trap "exit 0" USR1; : >running; while :; do sleep 0.01; done') & ` + awaitFile +
-			"kill -USR1 $!; wait", want: "succeeded"},
+			"kill -USR1 $!; wait", want: "stopped"},
+		{script: `(exec -a srun sh -c 'trap "exit 0" USR1; : >running; while :; do sleep 0.01; done') & ` + awaitFile +
+			": >warned; while [ -e warned ]; do sleep 0.01; done; kill -USR1 $!; wait", want: "succeeded"},
 		{script: "CODE_AFTER_TERM=0 " + monitor + "srun true; kill $!; wait", want: "succeeded"},
 		{script: "srun true; " + monitor, want: "in doubt"},
 		{script: monitor + "srun true", want: "succeeded"},

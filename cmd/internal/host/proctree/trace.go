@@ -46,6 +46,9 @@ const (
 	OutsideSender
 )
 
+// IsInside reports whether only the caller or its descendants have sent signals.
+func (s Sender) IsInside() bool { return s == InsideNotifier || s == InsideSender }
+
 // Observer receives the events of a traced tree. Its methods are called one at a time, from a goroutine of the tracer.
 type Observer interface {
 	// Begin is called for each program that runs when the trace begins, and for each later one. If isNew is true, the

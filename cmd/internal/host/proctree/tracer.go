@@ -295,7 +295,7 @@ func (r *tracer) handleExit(thread int, t *task) bool {
 	if err != nil || t.awaited == nil {
 		return true
 	}
-	obeysSignal := thread == t.awaited.pid && t.awaited.sender == InsideSender
+	obeysSignal := thread == t.awaited.pid && t.awaited.sender.IsInside()
 	return (status == 0 && !obeysSignal) || !r.end(t.awaited, unix.WaitStatus(status))
 }
 

@@ -25,7 +25,11 @@ func IsMonitor(argv []string) bool {
 		return false
 	}
 	_, program, err := srunSyntax.split(argv[1:])
-	return err == nil && !slices.Contains(program, ":") && isSystemProgram(program[0], monitors)
+	if err != nil || slices.Contains(program, ":") {
+		return false
+	}
+	// With -e, pidstat runs a command.
+	return isSystemProgram(program[0], monitors) || isSystemProgram(program[0], []string{"pidstat"}) && !slices.Contains(program, "-e")
 }
 
 // NamedHosts returns the hosts on which a command of srun or ssh starts its program, or nil if they are not known. The

@@ -41,3 +41,11 @@ func FuzzNamedHosts(f *testing.F) {
 	f.Add("ssh -qp22 ann@n2 uptime")
 	f.Fuzz(func(_ *testing.T, line string) { NamedHosts(strings.Split(line, " ")) })
 }
+
+func TestMonitorRunsNoCommand(t *testing.T) {
+	for line, want := range map[string]bool{"srun vmstat 5": true, "srun pidstat 5": true, "srun pidstat 5 -e ./app": false, "srun ./app": false} {
+		if got := IsMonitor(strings.Fields(line)); got != want {
+			t.Errorf("%s: got %t", line, got)
+		}
+	}
+}
