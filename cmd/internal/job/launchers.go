@@ -165,8 +165,8 @@ func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, sender p
 	wasStepKilled := slices.Contains([]syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}, syscall.Signal(status.ExitStatus()-signalBase))
 	wasCanceled := run.mayBeCanceled && wasStepKilled
 	wasEnded := sender != proctree.NoSender || status.Signal() == syscall.SIGKILL || wasCanceled
-	// The code 0 does not show that a launcher has finished, because MPICH's mpiexec also returns it after a signal.
 	isPassedOn := sender == proctree.InsideNotifier && run.isWarned // A trap has relayed the owner's signal.
+	// The code 0 does not show that a launcher has finished, because MPICH's mpiexec also returns it after a signal.
 	wasCutShort := (sender.IsInside() && !isPassedOn || run.isOverdue) && !run.isDispensable()
 	hasFailed := false
 	switch {

@@ -289,7 +289,7 @@ func (r *tracer) checkPrivileges(pid int) {
 }
 
 // handleExit runs before a thread of an awaited process exits, and reports whether it may do so. A thread that exits
-// alone has the status 0, so that status counts only for the main thread of a process that its tree has told to end.
+// alone has the status 0, so that status counts only for the main thread of a process that its tree has signaled.
 func (r *tracer) handleExit(thread int, t *task) bool {
 	status, err := unix.PtraceGetEventMsg(thread)
 	if err != nil || t.awaited == nil {

@@ -35,7 +35,7 @@ func (m *Machine) applyAllocation(a *Allocation) {
 		}
 	}
 	if a.WasRequeued {
-		m.excuseRequeued(a.Removed)
+		m.loseHealthyNodes(a.Removed)
 	}
 	m.remove(a.Removed)
 }
@@ -49,9 +49,9 @@ func (m *Machine) remove(nodes []int) {
 	}
 }
 
-// excuseRequeued ends the job on the nodes that a requeue has taken although they answer, without an event that would
-// name them as failed.
-func (m *Machine) excuseRequeued(nodes []int) {
+// loseHealthyNodes marks the nodes that a requeue has taken as lost if they still answer. It reports only the requeue,
+// so that the job's record does not name them as failed.
+func (m *Machine) loseHealthyNodes(nodes []int) {
 	const why = "the scheduler has requeued the job"
 	isNew := false
 	for _, i := range nodes {
