@@ -2,8 +2,8 @@ package mutants
 
 // These prefixes name the files and the tests of the Slurm service.
 const (
-	serviceRules     = "../cmd/internal/cli/slurm/"
-	serviceRulesTest = "../cmd/internal/cli/slurm "
+	serviceRules     = "../cmd/internal/slurm/nodesync/"
+	serviceRulesTest = "../cmd/internal/slurm/nodesync "
 	serviceJobs      = "../cmd/internal/job/slurm/"
 	serviceJobsTest  = "../cmd/internal/job/slurm "
 )

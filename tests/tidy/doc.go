@@ -1,6 +1,6 @@
 // Package tidy enforces the rules of the source tree that neither the compiler nor a linter checks:
 //
-//   - Each directory imports only what the tables in imports.go and areas.go allow.
+//   - Each directory imports only what the tables in imports.go and parts.go allow.
 //   - Membership imports none of the three parts that build on it, and those do not import each other (parts.go).
 //   - The protocol packages are deterministic and have no side effects (purity.go).
 //   - The protocol does not grow (protocol_size.go).

@@ -65,7 +65,7 @@ var Layers = []Layer{
 		"github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag", "go.yaml.in/yaml/v3",
 		"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/term",
 	}},
-	// Only the wrapper reads shell scripts. No daemon imports the wrapper (see areas.go), so none links the parser.
+	// Only the wrapper reads shell scripts. No daemon imports the wrapper (see parts.go), so none links the parser.
 	{Dir: "cmd/internal/job/shell", Modules: []string{"mvdan.cc/sh/v3"}},
 	{Dir: "cmd/internal/health/degraded", Ours: []string{"view", "view/hostlist"}, Std: pureStd},
 	// The prober's tests attach a pass-through XDP program to a router's port.
@@ -140,9 +140,6 @@ func importViolation(f *File, name string) string {
 	switch {
 	case first == Module:
 		dir := strings.TrimPrefix(name, Module+"/")
-		if !f.Test() && !areaMayImport(f.Dir(), dir) {
-			return "the table in tests/tidy/areas.go does not let " + areaOf(f.Dir()) + " depend on it"
-		}
 		if !f.Test() && within(dir, "cmd/internal/cli") && !withinAny(f.Path, assemblers) {
 			return "the CLI depends on all parts; see tests/tidy/parts.go"
 		}

@@ -25,13 +25,13 @@ var placementUsers = []string{
 }
 
 // vmHostDirs lists the directories of the code that runs VMs on a host.
-var vmHostDirs = []string{"cmd/rollcall-vmd", "cmd/internal/vm", "cmd/internal/daemon/vms", "dataplane/fence"}
+var vmHostDirs = []string{"cmd/rollcall-vmd", "cmd/internal/vm", "dataplane/fence"}
 
 // partDirs lists the directories of the other parts, as docs/internals/architecture.md describes them.
 var partDirs = map[string][]string{
 	"VMs":                       slices.Concat(vmHostDirs, placementDirs),
-	"jobs":                      {"cmd/internal/job", "cmd/internal/cli/slurm"},
-	"the search for sick nodes": {"cmd/internal/health", "cmd/internal/daemon/diagnosis"},
+	"jobs":                      {"cmd/internal/job", "cmd/internal/slurm"},
+	"the search for sick nodes": {"cmd/internal/health"},
 }
 
 // assemblers lists the files and directories that put the parts together, and may therefore import all of them.

@@ -27,8 +27,8 @@ var (
 	foreignCommand = regexp.MustCompile("(?m)(?:(?:^|[ (])`|(?:^|[;,] |or )run: )([a-z][a-z-]+(?: [^ `\n]+){0,2})|" +
 		`(?:\b[Rr]un:?|see|check|raise) ((?:` + usualTools + `)\b(?: [^ ` + "`\n),]+)?)|^((?:" + usualTools + `) -\w+)`)
 	// outsideStatus matches the files whose messages cannot appear in an alert, a finding, status or doctor: those of
-	// jobs, of packages and of the manual, and the other commands of this package.
-	outsideStatus = regexp.MustCompile(`^cmd/internal/(cli|job|packaging)/|^cmd/internal/config/reference\.go$|^control/awaiting/|\.js$`)
+	// jobs, of Slurm, of packages and of the manual, and the other commands of this package.
+	outsideStatus = regexp.MustCompile(`^cmd/internal/(cli|job|packaging|slurm)/|^cmd/internal/config/reference\.go$|^control/awaiting/|\.js$`)
 	insideStatus  = regexp.MustCompile(`^cmd/internal/cli/(check|doctor|findings|status|why)[^/]*$`)
 	withoutTest   = regexp.MustCompile(`^(refusal|not advice|not run, because .+)$`)
 	testFunction  = regexp.MustCompile(`(?m)^func (Test\w+)\(`)

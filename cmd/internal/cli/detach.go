@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/tuning/softirqd"
+	"rollcall/cmd/internal/host/softirqd"
 	"rollcall/dataplane"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/host/cpuset"
-	"rollcall/cmd/internal/tuning/softirqd"
+	"rollcall/cmd/internal/host/softirqd"
 	"rollcall/tests/must"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/tuning/hostlimits"
+	"rollcall/cmd/internal/host/hostlimits"
 )
 
 // checkLimits compares the host's limits with the size of the cluster. A limit that is too low yields a note, because

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/tuning/hostlimits"
+	"rollcall/cmd/internal/host/hostlimits"
 )
 
 func TestDoctorSaysWhichLimitToRaise(t *testing.T) {

@@ -13,10 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/cmd/internal/cli/slurm"
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/host/cpuset"
 	"rollcall/cmd/internal/host/service"
+	"rollcall/cmd/internal/slurm/nodesync"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -34,25 +34,25 @@ again. On request, it also drains degraded nodes.`,
 		Args:    exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.PersistentFlags().String("config", slurm.LimitsPath, "`FILE` that sets the rate limit, the grace period and the draining of degraded nodes")
+	c.PersistentFlags().String("config", nodesync.LimitsPath, "`FILE` that sets the rate limit, the grace period and the draining of degraded nodes")
 	completeFlag(c, "config", files)
 	c.AddCommand(a.slurmSyncCommand(), a.slurmStatusCommand(), a.slurmConfirmCommand())
 	return c
 }
 
 // withSlurm reads the configuration and calls do with a deadline. Only the default file may be missing.
-func (a *app) withSlurm(c *cobra.Command, do func(context.Context, *slurm.Sync) error) error {
+func (a *app) withSlurm(c *cobra.Command, do func(context.Context, *nodesync.Sync) error) error {
 	config := c.Flag("config")
 	if _, err := os.Stat(config.Value.String()); err != nil && config.Changed {
 		return fmt.Errorf("read limits: %w; check the path given with --config", err)
 	}
-	limits, err := slurm.ReadLimits(config.Value.String())
+	limits, err := nodesync.ReadLimits(config.Value.String())
 	if err != nil {
 		return err
 	}
 	ctx, cancel := a.withOptionalTimeout(c.Context())
 	defer cancel()
-	return do(ctx, &slurm.Sync{Assessor: slurm.Assessor{Client: a.client(), Limits: limits}, Log: a.note})
+	return do(ctx, &nodesync.Sync{Assessor: nodesync.Assessor{Client: a.client(), Limits: limits}, Log: a.note})
 }
 
 func (a *app) slurmSyncCommand() *cobra.Command {
@@ -79,7 +79,7 @@ It runs scontrol, as root or as Slurm's SlurmUser. rollcall-slurm.service is the
 		Example: "  rollcall slurm sync\n  rollcall slurm sync --dry-run -t 10s",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.withSlurm(c, func(ctx context.Context, s *slurm.Sync) error {
+			return a.withSlurm(c, func(ctx context.Context, s *nodesync.Sync) error {
 				if dry {
 					s.DryRun = a.stdout
 				} else {
@@ -121,7 +121,7 @@ have really failed, run this command to set them DOWN. Degraded nodes that are h
 		Example: "  rollcall slurm status && rollcall slurm confirm",
 		Args:    exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.withSlurm(c, func(ctx context.Context, s *slurm.Sync) error {
+			return a.withSlurm(c, func(ctx context.Context, s *nodesync.Sync) error {
 				nodes, err := s.Confirm(ctx)
 				if err == nil && len(nodes) == 0 {
 					a.note("no nodes are held")
@@ -134,24 +134,24 @@ have really failed, run this command to set them DOWN. Degraded nodes that are h
 
 // slurmStatus is the JSON output of `rollcall slurm status`.
 type slurmStatus struct {
-	Schema    int             `json:"schema"`
-	Cluster   string          `json:"cluster"`
-	Instance  uint32          `json:"instance"`
-	Epoch     uint64          `json:"epoch"`
-	Valid     bool            `json:"valid"`
-	RateLimit slurm.RateLimit `json:"brake"`
-	Unmatched []string        `json:"strangers"` // Unmatched lists the Slurm nodes that match no Rollcall node.
-	Nodes     []slurmNode     `json:"nodes"`     // Nodes omits nodes whose verdict is "fine".
+	Schema    int                `json:"schema"`
+	Cluster   string             `json:"cluster"`
+	Instance  uint32             `json:"instance"`
+	Epoch     uint64             `json:"epoch"`
+	Valid     bool               `json:"valid"`
+	RateLimit nodesync.RateLimit `json:"brake"`
+	Unmatched []string           `json:"strangers"` // Unmatched lists the Slurm nodes that match no Rollcall node.
+	Nodes     []slurmNode        `json:"nodes"`     // Nodes omits nodes whose verdict is "fine".
 }
 
 // slurmNode is one node in a slurmStatus.
 type slurmNode struct {
-	Name    string        `json:"name"` // Name is the node's name in Slurm.
-	Node    string        `json:"node"` // Node is its name in Rollcall.
-	State   view.State    `json:"state"`
-	Slurm   string        `json:"slurm"` // Slurm is its state in Slurm.
-	Verdict slurm.Verdict `json:"verdict"`
-	Reason  string        `json:"reason,omitempty"`
+	Name    string           `json:"name"` // Name is the node's name in Slurm.
+	Node    string           `json:"node"` // Node is its name in Rollcall.
+	State   view.State       `json:"state"`
+	Slurm   string           `json:"slurm"` // Slurm is its state in Slurm.
+	Verdict nodesync.Verdict `json:"verdict"`
+	Reason  string           `json:"reason,omitempty"`
 
 	GraceEnds time.Time `json:"grace_ends,omitzero"` // GraceEnds is set if the verdict is "grace".
 	Jobs      []string  `json:"jobs,omitempty"`      // Jobs lists the jobs that keep the node if the verdict is "busy".
@@ -173,7 +173,7 @@ rollcall slurm sync. If a node stays "to be set DOWN" or "to be resumed", check 
 	}
 }
 
-func (a *app) showSlurm(ctx context.Context, s *slurm.Sync) error {
+func (a *app) showSlurm(ctx context.Context, s *nodesync.Sync) error {
 	assessment, err := s.Assess(ctx)
 	if err != nil {
 		return err
@@ -190,7 +190,7 @@ func (a *app) showSlurm(ctx context.Context, s *slurm.Sync) error {
 		Unmatched: append([]string{}, assessment.Unmatched...), Nodes: []slurmNode{},
 	}
 	for _, j := range assessment.Nodes {
-		if j.Verdict != slurm.Fine {
+		if j.Verdict != nodesync.Fine {
 			doc.Nodes = append(doc.Nodes, slurmNode{j.Name, j.Member, j.MemberState, j.Label(), j.Verdict, j.Reason, j.GraceEnds, j.Jobs})
 		}
 	}
@@ -243,7 +243,7 @@ func (a *app) slurmTable(doc *slurmStatus, known int) error {
 	type status struct {
 		State         view.State
 		Slurm, Reason string
-		Verdict       slurm.Verdict
+		Verdict       nodesync.Verdict
 	}
 	var kinds []status
 	names := map[status][]string{}

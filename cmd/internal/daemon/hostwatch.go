@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/window"
-	"rollcall/cmd/internal/tuning/softirqd"
+	"rollcall/cmd/internal/host/softirqd"
 )
 
 const (

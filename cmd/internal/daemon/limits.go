@@ -7,7 +7,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/window"
-	"rollcall/cmd/internal/tuning/hostlimits"
+	"rollcall/cmd/internal/host/hostlimits"
 	"rollcall/view/publish"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"rollcall/cmd/internal/tuning/hostlimits"
+	"rollcall/cmd/internal/host/hostlimits"
 )
 
 func TestLimitWarningEndsWhenLimitIsRaised(t *testing.T) {

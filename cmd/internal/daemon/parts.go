@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/api"
-	"rollcall/cmd/internal/daemon/diagnosis"
 	"rollcall/cmd/internal/daemon/survey"
-	"rollcall/cmd/internal/daemon/vms"
+	"rollcall/cmd/internal/health/diagnosis"
 	"rollcall/cmd/internal/health/hostcheck"
+	"rollcall/cmd/internal/vm/hosting"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view/publish"
@@ -30,16 +30,16 @@ func (d *daemon) plugParts() error {
 
 // plugIdleParts lets a daemon that cannot start yet answer requests about the other parts.
 func plugIdleParts(s *api.Source) {
-	s.Plug(vms.New(s.Survey, func() bool { return false }, nil), newFindingsReporter(s))
+	s.Plug(hosting.New(s.Survey, func() bool { return false }, nil), newFindingsReporter(s))
 }
 
 // becomeWorkerOfPart does not return if a part has started this process as its worker.
 func becomeWorkerOfPart() { hostcheck.BecomeWorker() }
 
 // newHosting returns the daemon's part in running VMs.
-func (d *daemon) newHosting(surveyor *survey.Survey) *vms.Hosting {
+func (d *daemon) newHosting(surveyor *survey.Survey) *hosting.Hosting {
 	usesKernel := func() bool { return d.plane.Describe().Plane == "kernel" }
-	h := vms.New(surveyor, usesKernel, func(in control.HostInput) error { return d.loop.offer(input{HostInput: in}) })
+	h := hosting.New(surveyor, usesKernel, func(in control.HostInput) error { return d.loop.offer(input{HostInput: in}) })
 	h.OnEvent = func(e *control.Event) {
 		e.At = d.state.Now()
 		d.event(e, 0)

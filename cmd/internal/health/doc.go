@@ -1,5 +1,5 @@
 // Package health groups the packages that find sick nodes: members whose host or network path has a fault. They never
-// change a view, and may import only config and host. daemon/diagnosis runs the first three.
+// change a view, and may import only config and host. diagnosis runs the first three in the daemon.
 //
 //   - degraded is the pure state machine that turns evidence into findings. Start here.
 //   - prober sends its pings.

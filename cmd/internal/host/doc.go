@@ -1,8 +1,9 @@
-// Package host groups the commands' tools for the local operating system. They know nothing of the configuration or of
-// other daemons, and import nothing else from cmd/internal.
+// Package host groups the commands' tools for the local operating system. They know nothing of other daemons.
 //
 //   - disk reads and writes whole files, and trusted checks which users could replace one.
 //   - schedule sets the priority of threads, cpuset chooses their CPUs, and quiet keeps Go's runtime asleep.
+//   - hostlimits finds the kernel's limits that are too low for the cluster.
+//   - softirqd finds the ways in which a busy CPU can delay packets, and raises ksoftirqd against them.
 //   - proctree runs a command and ends its descendants.
 //   - interruptible sleeps until a time has passed or a context ends.
 //   - names matches and resolves host names.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rollcall/cmd/internal/tuning/hostlimits"
+	"rollcall/cmd/internal/host/hostlimits"
 	"rollcall/control"
 )
 

@@ -10,7 +10,7 @@
 // state with its package:
 //
 //   - control/virtual is the table of virtual clusters, and control/internal/placement assigns VMs to hosts.
-//   - cmd/internal/daemon/vms connects operators, the agreed table of virtual clusters and rollcall-vmd.
+//   - cmd/internal/vm/hosting connects operators, the agreed table of virtual clusters and rollcall-vmd.
 //   - dataplane/fence blocks the network traffic of a VM that its host may no longer run.
 //   - In cmd/internal/cli, the files vc*.go implement rollcall vc. The files doctor_vms.go, doctor_storage.go and
 //     doctor_migration.go check a VM host.

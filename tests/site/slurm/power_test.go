@@ -59,7 +59,7 @@ func powerOptions(resumeTimeout int) options {
 		rollcall: func(r *rig) string { return fmt.Sprintf(virtualHost, r.dir) },
 		slurm: func(r *rig) string {
 			for _, name := range []string{"resume", "resume-fail", "suspend"} {
-				script, err := filepath.Abs("../../../cmd/internal/cli/slurm/" + name + ".sh")
+				script, err := filepath.Abs("../../../cmd/internal/slurm/nodesync/" + name + ".sh")
 				r.must(err)
 				r.must(os.WriteFile(r.path(name), fmt.Appendf(nil, wrapperScript, labtest.Dir(), r.socket("n01"), script), 0o755))
 			}

@@ -12,13 +12,13 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/daemon/diagnosis"
 	"rollcall/cmd/internal/daemon/history"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
 	"rollcall/cmd/internal/daemon/survey"
-	"rollcall/cmd/internal/daemon/vms"
+	"rollcall/cmd/internal/health/diagnosis"
 	"rollcall/cmd/internal/rpc"
+	"rollcall/cmd/internal/vm/hosting"
 	"rollcall/control"
 	"rollcall/dataplane"
 	"rollcall/view"
@@ -79,17 +79,17 @@ func sourceFor(b *snapshot.State) *Source {
 
 // plugParts adds VMs and findings to s, so that the tests cover the whole API and every metric.
 func plugParts(s *Source) {
-	hosting := vms.New(s.Survey, func() bool { return true }, nil)
-	hosting.Local = idleVMHost{}
-	s.Plug(hosting, diagnosis.Reporter{State: s.State, HasValidView: s.HasValidView})
+	vms := hosting.New(s.Survey, func() bool { return true }, nil)
+	vms.Local = idleVMHost{}
+	s.Plug(vms, diagnosis.Reporter{State: s.State, HasValidView: s.HasValidView})
 }
 
-func hostingOf(s *Source) *vms.Hosting { return s.VMHandlers.(*vms.Hosting) }
+func hostingOf(s *Source) *hosting.Hosting { return s.VMHandlers.(*hosting.Hosting) }
 
 // waitingFor returns the API of a daemon that is waiting to start, with its parts.
 func waitingFor(cfg *config.Config, what string) *Waiting {
 	w := NewWaiting(cfg, what, "other", time.Now())
-	w.Plug(vms.New(w.Survey, func() bool { return false }, nil), diagnosis.Reporter{State: w.State, HasValidView: w.HasValidView})
+	w.Plug(hosting.New(w.Survey, func() bool { return false }, nil), diagnosis.Reporter{State: w.State, HasValidView: w.HasValidView})
 	return w
 }
 

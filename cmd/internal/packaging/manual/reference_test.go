@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/cli"
-	"rollcall/cmd/internal/cli/slurm"
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon"
 	"rollcall/cmd/internal/packaging/manual"
+	"rollcall/cmd/internal/slurm/nodesync"
 	"rollcall/cmd/internal/vm/vmd"
 	"rollcall/tests/must"
 )
@@ -25,7 +25,7 @@ var rewrite = flag.Bool("rewrite", false, "regenerate the pages in docs/referenc
 func TestReferenceMatchesCode(t *testing.T) {
 	for name, want := range map[string]string{
 		"cli.md":           manual.CommandPage(cli.Command(), daemon.Command(), vmd.Command()),
-		"configuration.md": manual.ConfigurationPage(append(config.Reference(), slurm.Reference())),
+		"configuration.md": manual.ConfigurationPage(append(config.Reference(), nodesync.Reference())),
 	} {
 		path := filepath.Join("../../../../docs/reference", name)
 		if *rewrite {

@@ -1,0 +1,46 @@
+package tidy
+
+import "testing"
+
+func TestImportsBetweenPartsPointOneWay(t *testing.T) {
+	for _, c := range []struct {
+		file, imported string
+		allowed        bool
+	}{
+		{"vm/hosting/a.go", "vm/image", true},
+		{"host/cpuset/a.go", "host/schedule", true},
+		{"daemon/parts.go", "vm/hosting", true},
+		{"daemon/loop.go", "vm/hosting", false},
+		{"daemon/api/a.go", "health/diagnosis", false},
+		{"daemon/window/a.go", "health/degraded", false},
+		{"rpc/a.go", "health/degraded", false},
+		{"vm/hosting/a.go", "health/diagnosis", false},
+		{"slurm/nodesync/a.go", "vm/image", false},
+	} {
+		why := importViolation(&File{Path: "cmd/internal/" + c.file}, Module+"/cmd/internal/"+c.imported)
+		if (why == "") != c.allowed {
+			t.Errorf("%s imports %s: got %q, want allowed = %v", c.file, c.imported, why, c.allowed)
+		}
+	}
+}
+
+func TestDaemonsCannotLinkOtherPartsThroughTheCLI(t *testing.T) {
+	for name, allowed := range map[string]bool{"rollcall": true, "rollcalld": false, "rollcall-vmd": false} {
+		why := importViolation(&File{Path: "cmd/" + name + "/main.go"}, Module+"/cmd/internal/cli")
+		if (why == "") != allowed {
+			t.Errorf("%s imports the CLI: got %q, want allowed = %v", name, why, allowed)
+		}
+	}
+}
+
+func TestOnlyVMsUseTheFenceThroughItsReleasedNames(t *testing.T) {
+	const text = "package x; var _, _ = (&dataplane.Fence{}).Hang, dataplane.Now"
+	expect(t, CheckFenceNames, "cmd/internal/daemon/api/x.go", text, "membership may not use the VM fence")
+	expect(t, CheckFenceNames, "cmd/internal/job/x.go", text, "jobs may not use the VM fence")
+	expect(t, CheckFenceNames, "cmd/internal/vm/vmd/x.go", text)
+
+	const finding = "membership may not use the VM fence"
+	expect(t, CheckFenceNames, "dataplane/x.go", "package dataplane; var _, _ = Freeze, other.Thaw", finding)
+	expect(t, CheckFenceNames, "cmd/internal/daemon/x.go", `package x; import dp "rollcall/dataplane"; var _ = dp.Freeze`, finding)
+	expect(t, CheckFenceNames, "cmd/internal/daemon/x.go", `package x; import . "rollcall/dataplane"; var _ = Freeze`, finding)
+}
