@@ -1,29 +1,35 @@
 package control
 
+import (
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
+)
+
 // Driver performs the effects that the steps of a Host request. The daemon and the simulators implement it.
 type Driver interface {
 	// Write starts writing a record to disk. Written blocks until all records are on disk.
-	Write(*InstanceRecord)
+	Write(*record.InstanceRecord)
 	Written() error
 
 	// Hold gives the data plane the rosters of one place.
-	Hold(PlaceRosters) error
+	Hold(protocol.PlaceRosters) error
 	// Command applies an operation to a register and its tally.
-	Command(Command) error
+	Command(rules.Command) error
 	// Send sends frames through the data plane.
-	Send([]Outgoing) error
+	Send([]rules.Outgoing) error
 	// Message sends a message to another daemon.
-	Message(Envelope) error
+	Message(protocol.Envelope) error
 	// Knock starts TCP probes. The driver reports their results in HostInput.Answered.
 	Knock(addresses []string) error
 
 	// Publish makes the rest of the output, such as views and events, visible to programs and operators.
-	Publish(*HostOutput) error
+	Publish(*protocol.HostOutput) error
 }
 
 // Carry performs the effects of a step, in the order that the driver's contract requires. It removes each completed
 // effect from out, so after an error the caller can call Carry again to continue.
-func Carry(out *HostOutput, by Driver) error {
+func Carry(out *protocol.HostOutput, by Driver) error {
 	if out.Record != nil {
 		by.Write(out.Record)
 		out.Record = nil

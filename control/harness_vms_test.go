@@ -6,13 +6,14 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 )
 
 // hostVMs holds a host's VM commands that are pending, and what the transcript last showed about its VMs.
 type hostVMs struct {
-	orders  []control.VirtualOrder
+	orders  []protocol.VirtualOrder
 	given   uint64
 	summary string
 }
@@ -43,7 +44,7 @@ func (h *host) submitVMCommand(d *datadriven.TestData) {
 
 func (h *host) queueVMCommand(o *virtual.Order) {
 	h.vms.given++
-	h.vms.orders = append(h.vms.orders, control.VirtualOrder{ID: h.vms.given, Order: o})
+	h.vms.orders = append(h.vms.orders, protocol.VirtualOrder{ID: h.vms.given, Order: o})
 	h.poke()
 }
 
@@ -54,7 +55,7 @@ func describeVMCommand(o *virtual.Order) string {
 	return o.Names
 }
 
-func (h *host) takeOrder() *control.VirtualOrder {
+func (h *host) takeOrder() *protocol.VirtualOrder {
 	l := h.vms.orders
 	if len(l) == 0 {
 		return nil
@@ -64,7 +65,7 @@ func (h *host) takeOrder() *control.VirtualOrder {
 }
 
 // logVMs tells what the host runs from now on, for which machines it is the next, and what became of orders.
-func (h *host) logVMs(out *control.HostOutput) {
+func (h *host) logVMs(out *protocol.HostOutput) {
 	for _, o := range out.Outcomes {
 		if o.Why == "" {
 			h.logf("the command was confirmed")
@@ -102,7 +103,7 @@ func (h *host) logVMs(out *control.HostOutput) {
 }
 
 // describeTable describes the VM table in a roster, if it has one.
-func (h *host) describeTable(r *control.Roster) string {
+func (h *host) describeTable(r *rules.Roster) string {
 	if len(r.Virtual) == 0 {
 		return ""
 	}

@@ -5,8 +5,9 @@ import (
 	"strings"
 	"time"
 
-	"rollcall/control"
 	"rollcall/control/awaiting"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -28,13 +29,13 @@ type line struct {
 // logged is what the transcript has already shown about a host. It is used to suppress repetitions.
 type logged struct {
 	beat      [3]uint64 // beat is the ballot, seq and committed seq of the last heartbeat shown.
-	prepared  control.Ballot
-	silence   control.Time // silence is the register's BeatAt when probes were last shown.
-	probes    control.Time // probes is the time at which those probes were sent.
-	probation uint64       // probation is the newest roster when a leader's probes were last shown.
+	prepared  rules.Ballot
+	silence   rules.Time // silence is the register's BeatAt when probes were last shown.
+	probes    rules.Time // probes is the time at which those probes were sent.
+	probation uint64     // probation is the newest roster when a leader's probes were last shown.
 	votes     *line
 	answers   *line
-	lease     control.Time
+	lease     rules.Time
 }
 
 func (s *harness) time(at time.Duration) string {
@@ -73,11 +74,11 @@ func (s *harness) transcript() string {
 }
 
 // members formats a set of slots as host names.
-func (h *host) members(b control.Bitmap) string {
+func (h *host) members(b rules.Bitmap) string {
 	return "{" + strings.Join(h.slots(b), " ") + "}"
 }
 
-func (h *host) slots(b control.Bitmap) (names []string) {
+func (h *host) slots(b rules.Bitmap) (names []string) {
 	for s := range b.All() {
 		if other := h.routes[s]; other != nil {
 			names = append(names, other.name)
@@ -89,11 +90,11 @@ func (h *host) slots(b control.Bitmap) (names []string) {
 }
 
 // logRequest logs an outgoing request frame, unless it repeats the previous one.
-func (h *host) logRequest(o *control.Outgoing) {
+func (h *host) logRequest(o *rules.Outgoing) {
 	f, a := &o.Frame, &o.Frame.Ask
 	switch f.Kind {
-	case control.KindBeat:
-		if f.Flags&control.FlagAway != 0 {
+	case rules.KindBeat:
+		if f.Flags&rules.FlagAway != 0 {
 			h.logf("round %d of ballot %v gives up leadership; reports %s as silent", f.Round, f.Ballot, h.members(a.Stale))
 		}
 		beat := [3]uint64{uint64(f.Ballot), a.Seq, a.Committed}
@@ -110,16 +111,16 @@ func (h *host) logRequest(o *control.Outgoing) {
 		default:
 			h.logf("round %d of ballot %v continues with view %d %s", f.Round, f.Ballot, a.Seq, h.members(a.New))
 		}
-	case control.KindPrepare:
+	case rules.KindPrepare:
 		if h.logged.prepared != f.Ballot {
 			h.logged.prepared = f.Ballot
 			why := ""
-			if f.Flags&control.FlagHandOver != 0 {
+			if f.Flags&rules.FlagHandOver != 0 {
 				why = fmt.Sprintf(", after a transfer from %v", a.Prior)
 			}
 			h.logf("starts an election under ballot %v%s; asks %s", f.Ballot, why, h.members(o.To))
 		}
-	case control.KindProbe:
+	case rules.KindProbe:
 		switch beats := h.tally.Beating != 0; {
 		case beats && h.logged.probation != h.reg.Rosters[0]:
 			h.logged.probation, h.logged.probes = h.reg.Rosters[0], h.Clock()
@@ -128,38 +129,38 @@ func (h *host) logRequest(o *control.Outgoing) {
 			h.logged.silence, h.logged.probes = h.reg.BeatAt, h.Clock()
 			h.logf("received no heartbeat for %.2f intervals; probes %s", h.intervals(h.reg.BeatAt), h.members(o.To))
 		}
-	case control.KindHandOver:
+	case rules.KindHandOver:
 		h.logf("asks %s to take over from ballot %v", strings.Join(h.slots(o.To), " "), f.Ballot)
 	}
 }
 
 // intervals returns the number of intervals since t on the host's clock.
-func (h *host) intervals(t control.Time) float64 {
+func (h *host) intervals(t rules.Time) float64 {
 	return float64(h.Clock().Since(t)) / float64(interval)
 }
 
 // logServed logs how the register handled a request frame.
-func (h *host) logServed(f *control.Frame, before *control.Register, o control.Outcome) {
+func (h *host) logServed(f *rules.Frame, before *rules.Register, o rules.Outcome) {
 	switch {
-	case f.Kind == control.KindPrepare && o.Reason == control.ReasonPromised && before.Promised != h.reg.Promised:
+	case f.Kind == rules.KindPrepare && o.Reason == rules.ReasonPromised && before.Promised != h.reg.Promised:
 		h.logf("promised %v; had accepted %v/%d, knows that view %d is decided",
 			f.Ballot, h.reg.Accepted.Ballot, h.reg.Accepted.Seq, h.reg.Committed.Seq)
-	case f.Kind == control.KindPrepare && o.Reason == control.ReasonRefused:
+	case f.Kind == rules.KindPrepare && o.Reason == rules.ReasonRefused:
 		h.logOnce("refused %v because the last heartbeat is only %.2f intervals old", f.Ballot, h.intervals(h.reg.BeatAt))
-	case o.Reason == control.ReasonOldBallot && o.Reply:
+	case o.Reason == rules.ReasonOldBallot && o.Reply:
 		h.logOnce("rejected ballot %v because it has promised %v", f.Ballot, h.reg.Promised)
 	case before.Key != h.reg.Key:
 		h.logf("signs with key %d, which round %d used", h.reg.Key, f.Round)
-	case o.Reason == control.ReasonRosterMissing:
+	case o.Reason == rules.ReasonRosterMissing:
 		h.logOnce("did not accept %v/%d because it lacks the roster", f.Ballot, f.Ask.Seq)
 	}
 }
 
 // logCounted logs how the tally handled a reply.
-func (h *host) logCounted(f *control.Frame, o control.Outcome) {
+func (h *host) logCounted(f *rules.Frame, o rules.Outcome) {
 	t := h.tally
 	switch o.Reason {
-	case control.ReasonEchoTaken:
+	case rules.ReasonEchoTaken:
 		a := &f.Reply.Accepted
 		if a.Ballot != t.Ballot || a.Seq != t.Seq || h.logged.beat[2] >= a.Seq {
 			return
@@ -169,11 +170,11 @@ func (h *host) logCounted(f *control.Frame, o control.Outcome) {
 			whether = "complete"
 		}
 		h.merge(&h.logged.votes, "votes for %v/%d: %s, %s", t.Ballot, t.Seq, strings.Join(h.slots(t.Votes), " "), whether)
-	case control.ReasonAnswerTaken:
+	case rules.ReasonAnswerTaken:
 		if f.Sent != h.logged.probes {
 			return
 		}
-		var from control.Bitmap
+		var from rules.Bitmap
 		for s := range t.Members {
 			if t.Heard[s].AnswerAt >= f.Sent {
 				from.Set(uint16(s))
@@ -203,17 +204,17 @@ func (h *host) logLease() {
 }
 
 // logMessage logs an outgoing message. It omits the founders' periodic state queries.
-func (h *host) logMessage(l *control.Envelope) {
+func (h *host) logMessage(l *protocol.Envelope) {
 	m := &l.Message
 	to := hostOf(l.To)
 	switch m.Kind {
-	case control.MessageJoin:
-		if m.Inquiry != (control.Inquiry{}) {
+	case protocol.MessageJoin:
+		if m.Inquiry != (protocol.Inquiry{}) {
 			h.message(to, "repeats its request to TO with the nonce")
 			return
 		}
 		h.message(to, "sends a join request to TO")
-	case control.MessageAnswer:
+	case protocol.MessageAnswer:
 		what := string(m.Answer.Status)
 		if m.Answer.Leader != "" {
 			what += " to " + hostOf(m.Answer.Leader)
@@ -226,27 +227,27 @@ func (h *host) logMessage(l *control.Envelope) {
 		case !why.IsZero():
 			what += ", " + why.Text
 		}
-		if m.Inquiry != (control.Inquiry{}) {
+		if m.Inquiry != (protocol.Inquiry{}) {
 			what += ", with a nonce"
 		}
 		h.message(to, "answers TO: "+what)
-	case control.MessageRoster:
+	case protocol.MessageRoster:
 		h.message(to, "sends TO the roster "+formatRoster(m.Roster)+h.describeTable(m.Roster))
-	case control.MessageHeld:
+	case protocol.MessageHeld:
 		h.message(to, "confirms the roster to TO")
-	case control.MessageFetch:
+	case protocol.MessageFetch:
 		h.message(to, "asks TO for the roster")
-	case control.MessageLeave:
+	case protocol.MessageLeave:
 		h.message(to, "announces to TO that it is leaving")
-	case control.MessagePropose:
+	case protocol.MessagePropose:
 		h.message(to, fmt.Sprintf("proposes to TO to bootstrap instance %d with %s", m.Instance, formatRoster(m.Roster)))
-	case control.MessageVote:
+	case protocol.MessageVote:
 		h.message(to, fmt.Sprintf("votes for instance %d of TO", m.Instance))
-	case control.MessageVirtual:
+	case protocol.MessageVirtual:
 		h.message(to, fmt.Sprintf("forwards to TO the command to %s %s", m.Order.Kind, describeVMCommand(m.Order)))
-	case control.MessageOrdered:
+	case protocol.MessageOrdered:
 		h.message(to, "confirms the command to TO"+m.Answer.Why)
-	case control.MessageShutdown:
+	case protocol.MessageShutdown:
 		h.message(to, fmt.Sprintf("notifies TO that instance %d is shut down", m.Instance))
 	}
 }
@@ -272,7 +273,7 @@ func (h *host) message(to, what string) {
 }
 
 // formatRoster formats a roster. It shows each incarnation as its ordinal on its host.
-func formatRoster(r *control.Roster) string {
+func formatRoster(r *rules.Roster) string {
 	var s []string
 	for i := range r.Seats {
 		s = append(s, fmt.Sprintf("%d:%s#%d", r.Seats[i].Slot, r.Seats[i].Name, uint32(r.Seats[i].Incarnation)%100))
@@ -281,26 +282,26 @@ func formatRoster(r *control.Roster) string {
 }
 
 // logEvents logs the events of a step. They precede the step's effects in the transcript.
-func (h *host) logEvents(events []control.Event) {
+func (h *host) logEvents(events []protocol.Event) {
 	for i := range events {
 		e := &events[i]
 		switch e.Kind {
-		case control.EventInstalled: // logView logs this event.
-		case control.EventElected:
+		case protocol.EventInstalled: // logView logs this event.
+		case protocol.EventElected:
 			h.logf("elected under ballot %v, continuing from view %d: %s", e.Ballot, e.To, e.Why)
-		case control.EventDeposed:
+		case protocol.EventDeposed:
 			h.logf("lost leadership: %s", e.Why)
-		case control.EventSuspect:
+		case protocol.EventSuspect:
 			h.logf("suspects %s", strings.Join(e.Removed, " "))
-		case control.EventRemoved:
+		case protocol.EventRemoved:
 			h.logf("removed: %s", e.Why)
-		case control.EventLost:
+		case protocol.EventLost:
 			h.logf("lost: %s", e.Why)
-		case control.EventFounded:
+		case protocol.EventFounded:
 			h.logf("bootstraps instance %d with %s under ballot %v", e.Instance, strings.Join(e.Joined, " "), e.Ballot)
-		case control.EventLeft:
+		case protocol.EventLeft:
 			h.logf("left")
-		case control.EventRefused:
+		case protocol.EventRefused:
 			h.logf("refused by %s: %s", e.Leader, e.Why)
 		default:
 			h.logf("%s: %s", e.Kind, e.Why)
@@ -309,9 +310,9 @@ func (h *host) logEvents(events []control.Event) {
 }
 
 // logView logs a published view. On the leader it also logs how the view was decided.
-func (h *host) logView(events []control.Event, v *view.View) {
+func (h *host) logView(events []protocol.Event, v *view.View) {
 	for i := range events {
-		if events[i].Kind == control.EventInstalled {
+		if events[i].Kind == protocol.EventInstalled {
 			h.logInstalled(&events[i], v)
 			return
 		}
@@ -319,7 +320,7 @@ func (h *host) logView(events []control.Event, v *view.View) {
 	h.logf("sees %s as the leader of view %d", v.Leader, v.Epoch)
 }
 
-func (h *host) logInstalled(e *control.Event, v *view.View) {
+func (h *host) logInstalled(e *protocol.Event, v *view.View) {
 	what := fmt.Sprintf("installed view %d %s", v.Epoch, memberNames(v))
 	if e.Rounds == 0 { // This host was not the leader.
 		h.logf("%s", what)
@@ -373,7 +374,7 @@ func (h *host) status() string {
 		}
 	}
 	fmt.Fprintf(&b, "; incarnation #%d", uint32(h.reg.Incarnation)%100)
-	if h.reg.State != control.RegisterVacant {
+	if h.reg.State != rules.RegisterVacant {
 		fmt.Fprintf(&b, " in slot %d", h.reg.Slot)
 	}
 	if h.view == nil {

@@ -9,11 +9,12 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
-var operatorCommands = map[string]control.Order{
-	"leave": control.OrderLeave, "join": control.OrderJoin, "shutdown": control.OrderShutdown,
+var operatorCommands = map[string]protocol.Order{
+	"leave": protocol.OrderLeave, "join": protocol.OrderJoin, "shutdown": protocol.OrderShutdown,
 }
 
 // TestTranscripts runs the scenarios in testdata and compares the protocol's reaction with the recorded transcript.
@@ -148,7 +149,7 @@ func (s *harness) awaitAgreement(hosts []*host) {
 
 // awaitSlot waits until the leader has given a joining host a slot.
 func (s *harness) awaitSlot(h *host) {
-	if !s.run(s.Now+time.Minute, func() bool { return h.reg.State == control.RegisterJoining }) {
+	if !s.run(s.Now+time.Minute, func() bool { return h.reg.State == rules.RegisterJoining }) {
 		s.t.Fatalf("%s did not get a slot", h.name)
 	}
 }
@@ -181,8 +182,8 @@ func (s *harness) proposal(d *datadriven.TestData) {
 
 // readKeys simulates loading a key file with the given key numbers, of which the last is the newest.
 func (h *host) readKeys(d *datadriven.TestData) {
-	ids := control.KeyIDs{0x10, 0x21}
-	h.keys = control.Command{Kind: control.CommandKeys}
+	ids := rules.KeyIDs{0x10, 0x21}
+	h.keys = rules.Command{Kind: rules.CommandKeys}
 	for i, a := range d.CmdArgs[len(d.CmdArgs)-1].Vals {
 		number := uint8(a[0] - '0')
 		h.keys.Keys[number], h.keys.Newest = ids[number], number
@@ -226,7 +227,7 @@ func (s *harness) command(d *datadriven.TestData, h *host) {
 	case "keys":
 		h.readKeys(d)
 	case "readmit":
-		h.order, h.readmit = control.OrderReadmit, d.CmdArgs[len(d.CmdArgs)-1].Vals[0]
+		h.order, h.readmit = protocol.OrderReadmit, d.CmdArgs[len(d.CmdArgs)-1].Vals[0]
 		h.poke()
 	case "create", "end":
 		h.submitVMCommand(d)

@@ -27,7 +27,7 @@ type datagramLink struct {
 // datagramHost is a data plane that records the datagrams that it receives.
 type datagramHost struct {
 	planetest.Local
-	DatagramCarrier
+	plane.DatagramCarrier
 	received [][]byte
 }
 
@@ -59,7 +59,7 @@ func openDatagramHosts(t *testing.T, link datagramLink) (a, b *datagramHost) {
 		h := &datagramHost{Local: planetest.Local{Host: host, T: t}}
 		host.Do(t, func() (err error) { h.Plane, err = Open(opt); return err })
 		t.Cleanup(func() { h.Close() })
-		h.DatagramCarrier, opened = h.Plane.(DatagramCarrier), append(opened, h)
+		h.DatagramCarrier, opened = h.Plane.(plane.DatagramCarrier), append(opened, h)
 	}
 	return opened[0], opened[1]
 }
@@ -114,7 +114,7 @@ func TestDatagramsAndRepliesArriveOnEveryRail(t *testing.T) {
 				b.expect(sent)
 				a.expect(reply)
 			}
-			if failed := a.Plane.(DatagramCounter).FailedDatagrams(); failed != 3 {
+			if failed := a.Plane.(plane.DatagramCounter).FailedDatagrams(); failed != 3 {
 				t.Errorf("%d sends failed, want the 3 to the receiver without a route", failed)
 			}
 			if counted := planetest.Counted(b.Plane); len(counted) > 0 {

@@ -13,6 +13,5 @@
 //   - Package fence filters the network traffic of VMs.
 //   - Package planetest provides test fixtures.
 //
-// names.go re-exports the names that released programs use from these packages. Aliases that Rollcall itself no longer
-// uses are deprecated, but keep working.
+// These packages serve the daemon and are not supported for other programs, so they change between releases.
 package dataplane

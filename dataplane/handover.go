@@ -13,7 +13,7 @@ import (
 // copy exist that is older than a reply which has left, because a node that continued with it could break a promise.
 
 // openKernel opens the kernel plane. If nothing is pinned, it continues with the registers that a socket plane left.
-func openKernel(opt Options) (*kernel.Plane, error) {
+func openKernel(opt plane.Options) (*kernel.Plane, error) {
 	forget := func() error {
 		_, err := socket.Forget(opt.Registers)
 		return err
@@ -39,7 +39,7 @@ func openKernel(opt Options) (*kernel.Plane, error) {
 }
 
 // leaveKernel detaches the kernel plane and leaves its registers for the socket plane.
-func leaveKernel(opt Options) error {
+func leaveKernel(opt plane.Options) error {
 	if _, err := socket.Forget(opt.Registers); err != nil {
 		return err
 	}

@@ -24,12 +24,12 @@ import (
 //
 // With AttachSocket, Open detaches a pinned kernel data plane, provided that opt.Claimed is set. The registers move
 // with the node in both directions (see handover.go).
-func Open(opt Options) (Plane, error) {
+func Open(opt plane.Options) (plane.Plane, error) {
 	opt, err := opt.WithDefaults()
 	if err != nil {
 		return nil, err
 	}
-	if opt.Attach == AttachSocket {
+	if opt.Attach == plane.AttachSocket {
 		detached := ""
 		switch {
 		case !isPinned(opt):
@@ -52,9 +52,9 @@ func Open(opt Options) (Plane, error) {
 }
 
 // fallBack opens the socket data plane after the kernel data plane has failed with the given error, if that is allowed.
-func fallBack(opt Options, refused error) (Plane, error) {
+func fallBack(opt plane.Options, refused error) (plane.Plane, error) {
 	switch {
-	case opt.Attach != AttachAuto || errors.Is(refused, plane.ErrServed):
+	case opt.Attach != plane.AttachAuto || errors.Is(refused, plane.ErrServed):
 		return nil, refused
 	case !isPinned(opt):
 		return openSocketFallback(opt, "", refused)
@@ -69,7 +69,7 @@ func fallBack(opt Options, refused error) (Plane, error) {
 
 // openSocketFallback opens the socket data plane, and records which cluster was detached or why the kernel data plane
 // failed.
-func openSocketFallback(opt Options, detached string, refused error) (Plane, error) {
+func openSocketFallback(opt plane.Options, detached string, refused error) (plane.Plane, error) {
 	s, err := socket.Open(opt)
 	if err != nil {
 		return nil, errors.Join(err, refused)
@@ -79,7 +79,7 @@ func openSocketFallback(opt Options, detached string, refused error) (Plane, err
 }
 
 // isPinned reports whether the kernel holds a pinned register of the cluster.
-func isPinned(opt Options) bool {
+func isPinned(opt plane.Options) bool {
 	_, err := os.Stat(kernel.PinPath(opt.PinDir, opt.Cluster))
 	return err == nil
 }

@@ -101,7 +101,7 @@ func TestKernelThatCannotLeadFallsBack(t *testing.T) {
 	unclaimed, withVMs := opt, opt
 	unclaimed.Claimed, withVMs.RunsVMs = false, true
 	for name, c := range map[string]struct {
-		opt     Options
+		opt     plane.Options
 		refused error
 	}{
 		"another failure":   {opt, errors.New("no such device")},

@@ -1,6 +1,7 @@
 package plane
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -28,6 +29,9 @@ func LocalEndpoints(opt Options) ([]rules.Endpoint, error) {
 	}
 	return all, checkRailsDistinct(&opt, bindings, all)
 }
+
+// FirstEndpoint returns the endpoint of the first rail that is not absent, given the result of LocalEndpoints.
+func FirstEndpoint(all []rules.Endpoint) rules.Endpoint { return cmp.Or(all...) }
 
 // checkRailsDistinct returns an error if two rails cannot be distinguished by a frame's destination address.
 func checkRailsDistinct(opt *Options, bindings []Binding, all []rules.Endpoint) error {

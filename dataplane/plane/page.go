@@ -52,6 +52,15 @@ func NewPage(name string, size int) (*Page, error) {
 	return &Page{FD: reader, Bytes: b}, nil
 }
 
+// TryPage checks that the kernel can create the shared memory that both data planes need.
+func TryPage() error {
+	p, err := NewPage("rollcall-trial", 1)
+	if err != nil {
+		return err
+	}
+	return p.Close()
+}
+
 // seal forbids all changes to a memfd, except through its existing mappings.
 func seal(fd int) error {
 	// A memfd is world-writable by default, and a process with any descriptor can reopen it through /proc.

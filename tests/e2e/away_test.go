@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
@@ -90,7 +90,7 @@ func testRackThatReturnsLateStays(t T) {
 	r := startCluster(t, cluster.Options{Heads: 3, Nodes: 6, Interval: 100 * time.Millisecond, FoundWait: 10 * time.Second})
 	r.waitForSeats()
 	time.Sleep(time.Second) // A root that does not know the rack's addresses yet would keep the rack anyway.
-	began := dataplane.Now()
+	began := plane.Now()
 	r.must(r.Cut(netlab.Closed, r.Names()...))
 	time.Sleep(outage)
 	r.must(r.Heal(r.Heads()...))

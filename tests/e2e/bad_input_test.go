@@ -16,8 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
@@ -130,19 +131,19 @@ type injector struct {
 	*rig
 	from, to *cluster.Node
 	socket   int
-	keys     *dataplane.Keys
+	keys     *wire.Keys
 	toSlot   uint16
 	other    publish.Member // other is a third node, which the packets claim to come from.
 }
 
-func (i *injector) probe() control.Frame {
-	return control.Frame{
-		Kind: control.KindProbe, Cluster: dataplane.ClusterID(i.Options().Lab), Instance: i.first.Instance,
-		Key: i.keys.First, From: i.other.Slot, To: i.toSlot, Round: 1, Sent: dataplane.Now(),
+func (i *injector) probe() rules.Frame {
+	return rules.Frame{
+		Kind: rules.KindProbe, Cluster: wire.ClusterID(i.Options().Lab), Instance: i.first.Instance,
+		Key: i.keys.First, From: i.other.Slot, To: i.toSlot, Round: 1, Sent: plane.Now(),
 	}
 }
 
-func (i *injector) sign(f control.Frame) []byte { return dataplane.AppendFrame(nil, &f, i.keys) }
+func (i *injector) sign(f rules.Frame) []byte { return wire.AppendFrame(nil, &f, i.keys) }
 
 // packet wraps a payload in Ethernet, IPv4 and UDP headers with the given destination address.
 func (i *injector) packet(payload []byte, to [4]byte) []byte {
@@ -161,7 +162,7 @@ func (i *injector) packet(payload []byte, to [4]byte) []byte {
 	p := append([]byte(i.to.MAC), i.from.MAC...)
 	p = append(append(p, 0x08, 0x00), ip...)
 	p = binary.BigEndian.AppendUint16(p, 40000)
-	p = binary.BigEndian.AppendUint16(p, dataplane.DefaultPort)
+	p = binary.BigEndian.AppendUint16(p, plane.DefaultPort)
 	p = binary.BigEndian.AppendUint16(p, uint16(8+len(payload)))
 	return append(append(p, 0, 0), payload...)
 }
@@ -182,7 +183,7 @@ func (i *injector) open(t T) {
 }
 
 // sendAndCount sends a packet and polls until the target has counted it under the given reason.
-func (i *injector) sendAndCount(t T, what string, packet []byte, reason control.Reason) {
+func (i *injector) sendAndCount(t T, what string, packet []byte, reason rules.Reason) {
 	t.Helper()
 	before, err := i.to.Client().Stats(i.waitContext())
 	i.must(err)
@@ -207,10 +208,10 @@ func (i *injector) captureHeartbeat() []byte {
 	caught := make(chan []byte, 1)
 	stop, err := i.Network().Capture(func(p netlab.Packet) {
 		const udp = 42
-		if len(p.Data) != udp+dataplane.FrameLen || !bytes.Equal(p.Data[:6], i.to.MAC) {
+		if len(p.Data) != udp+wire.FrameLen || !bytes.Equal(p.Data[:6], i.to.MAC) {
 			return
 		}
-		if f, why := dataplane.ParseFrame(p.Data[udp:], i.keys); why == control.ReasonNone && f.Kind == control.KindBeat {
+		if f, why := wire.ParseFrame(p.Data[udp:], i.keys); why == rules.ReasonNone && f.Kind == rules.KindBeat {
 			once.Do(func() { caught <- bytes.Clone(p.Data) })
 		}
 	})
@@ -255,11 +256,11 @@ func badFrames(t T, r *rig) {
 	third := r.named(names[2])
 	to := i.to.IPv4.As4()
 
-	i.sendAndCount(t, "valid probe", i.packet(i.sign(i.probe()), to), control.ReasonProbeAnswered)
+	i.sendAndCount(t, "valid probe", i.packet(i.sign(i.probe()), to), rules.ReasonProbeAnswered)
 	frames, err := r.Record()
 	r.must(err)
 	good := i.sign(i.probe())
-	with := func(change func(*control.Frame)) []byte {
+	with := func(change func(*rules.Frame)) []byte {
 		f := i.probe()
 		change(&f)
 		return i.packet(i.sign(f), to)
@@ -278,30 +279,30 @@ func badFrames(t T, r *rig) {
 	for _, tc := range []struct {
 		what   string
 		packet []byte
-		reason control.Reason
+		reason rules.Reason
 	}{
-		{"short", i.packet(good[:100], to), control.ReasonBadLength},
-		{"long", i.packet(append(bytes.Clone(good), 0, 0, 0, 0), to), control.ReasonBadLength},
-		{"wrong magic", patched(0, 0), control.ReasonBadVersion},
-		{"wrong version", patched(4, 99), control.ReasonBadVersion},
-		{"wrong kind", patched(5, 99), control.ReasonBadKind},
-		{"wrong tag", patched(dataplane.FrameLen-1, good[dataplane.FrameLen-1]^1), control.ReasonBadTag},
-		{"empty key slot", patched(34, 1-i.keys.First), control.ReasonUnknownKey},
-		{"key slot out of range", patched(34, dataplane.KeySlots), control.ReasonUnknownKey},
-		{"another cluster", with(func(f *control.Frame) { f.Cluster++ }), control.ReasonBadCluster},
-		{"an earlier instance", with(func(f *control.Frame) { f.Instance-- }), control.ReasonBadInstance},
-		{"another group", with(func(f *control.Frame) { f.Group++ }), control.ReasonNotMember},
-		{"another slot", with(func(f *control.Frame) { f.To = i.other.Slot }), control.ReasonBadSlot},
-		{"another host's address", i.packet(good, third.IPv4.As4()), control.ReasonBadDestination},
-		{"unsolicited reply", with(func(f *control.Frame) { f.Kind = control.KindEcho }), control.ReasonNotAsking},
-		{"replayed", replayed, control.ReasonOldRound},
-		{"VLAN tag", tagged, control.ReasonVLANTagged},
+		{"short", i.packet(good[:100], to), rules.ReasonBadLength},
+		{"long", i.packet(append(bytes.Clone(good), 0, 0, 0, 0), to), rules.ReasonBadLength},
+		{"wrong magic", patched(0, 0), rules.ReasonBadVersion},
+		{"wrong version", patched(4, 99), rules.ReasonBadVersion},
+		{"wrong kind", patched(5, 99), rules.ReasonBadKind},
+		{"wrong tag", patched(wire.FrameLen-1, good[wire.FrameLen-1]^1), rules.ReasonBadTag},
+		{"empty key slot", patched(34, 1-i.keys.First), rules.ReasonUnknownKey},
+		{"key slot out of range", patched(34, wire.KeySlots), rules.ReasonUnknownKey},
+		{"another cluster", with(func(f *rules.Frame) { f.Cluster++ }), rules.ReasonBadCluster},
+		{"an earlier instance", with(func(f *rules.Frame) { f.Instance-- }), rules.ReasonBadInstance},
+		{"another group", with(func(f *rules.Frame) { f.Group++ }), rules.ReasonNotMember},
+		{"another slot", with(func(f *rules.Frame) { f.To = i.other.Slot }), rules.ReasonBadSlot},
+		{"another host's address", i.packet(good, third.IPv4.As4()), rules.ReasonBadDestination},
+		{"unsolicited reply", with(func(f *rules.Frame) { f.Kind = rules.KindEcho }), rules.ReasonNotAsking},
+		{"replayed", replayed, rules.ReasonOldRound},
+		{"VLAN tag", tagged, rules.ReasonVLANTagged},
 	} {
 		i.sendAndCount(t, tc.what, tc.packet, tc.reason)
 	}
 	r.must(frames.Stop())
 	for _, s := range frames.All() {
-		if s.Node == i.to.Name && (s.Frame.Kind == control.KindAnswer || s.Frame.Round == 1) {
+		if s.Node == i.to.Name && (s.Frame.Kind == rules.KindAnswer || s.Frame.Round == 1) {
 			t.Errorf("answered: %+v", s.Frame)
 		}
 	}

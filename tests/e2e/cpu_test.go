@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
 )
@@ -37,7 +37,7 @@ func TestOneCPU(t *testing.T) {
 			}
 			r.startAll()
 
-			began := dataplane.Now()
+			began := plane.Now()
 			busy := exec.CommandContext(r.waitContext(), confined(t, "/bin/sh"), "-c", "while :; do :; done")
 			r.must(busy.Start())
 			r.queryContinuously(6 * time.Second)
@@ -79,7 +79,7 @@ func testLargeRequestsDelayNoHeartbeat(t T) {
 		return s.View != nil && !slices.ContainsFunc(r.Names(), func(name string) bool { return state(s.View, name) != "alive" })
 	})
 
-	began, ctx, errs := dataplane.Now(), r.waitContext(), make([]error, clients)
+	began, ctx, errs := plane.Now(), r.waitContext(), make([]error, clients)
 	var requests sync.WaitGroup
 	for i := range clients {
 		requests.Go(func() { _, errs[i] = n.Client().View(ctx) })

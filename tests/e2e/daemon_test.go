@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -25,7 +25,7 @@ func (r *rig) checkMembersUnchanged() {
 }
 
 // checkNoRemovals checks that no node has installed a view with a removal since the given time.
-func (r *rig) checkNoRemovals(after control.Time) {
+func (r *rig) checkNoRemovals(after rules.Time) {
 	r.Helper()
 	for _, name := range r.Names() {
 		for _, e := range installs(r.watch.State(name), after) {
@@ -42,7 +42,7 @@ func TestAgentStopKeepsNode(t *testing.T) { retryOnStall(testAgentStopKeepsNode)
 func testAgentStopKeepsNode(t T) {
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Nodes: 3, Interval: 50 * time.Millisecond})
-	began, victim := dataplane.Now(), r.members(1)[0]
+	began, victim := plane.Now(), r.members(1)[0]
 	r.must(r.Signal(syscall.SIGSTOP, victim))
 	others := r.without(victim)
 	r.until("the node with the suspended daemon is stale", others, func(s cluster.NodeState) bool {
@@ -67,7 +67,7 @@ func TestStaleRemoved(t *testing.T) { retryOnStall(testStaleRemoved)(t) }
 
 func testStaleRemoved(t T) {
 	r := startCluster(t, cluster.Options{Nodes: 4, AgentGrace: time.Second, Extra: `on_stale = "remove"`})
-	began, victim := dataplane.Now(), r.members(1)[0]
+	began, victim := plane.Now(), r.members(1)[0]
 	r.must(r.Signal(syscall.SIGSTOP, victim))
 	others := r.without(victim)
 	r.agreed(others...)
@@ -107,7 +107,7 @@ func TestKernelSendsHeartbeats(t *testing.T) {
 		t.Run(name, retryOnStall(func(t T) {
 			t.Parallel()
 			r := startCluster(t, cluster.Options{Nodes: 3, Interval: 50 * time.Millisecond})
-			began, leader := dataplane.Now(), r.first.Leader
+			began, leader := plane.Now(), r.first.Leader
 			others := r.without(leader)
 			r.must(c.halt(r, leader))
 			r.until("the leader is stale", others, func(s cluster.NodeState) bool {
@@ -160,7 +160,7 @@ func TestLeaderAgentStopMovesLeadership(t *testing.T) {
 func testLeaderAgentStopMovesLeadership(t T) {
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Nodes: 4, AgentGrace: time.Second, Interval: 50 * time.Millisecond})
-	began, old := dataplane.Now(), r.first.Leader
+	began, old := plane.Now(), r.first.Leader
 	others := r.without(old)
 	r.must(r.Signal(syscall.SIGSTOP, old))
 	r.until("another node leads", others, func(s cluster.NodeState) bool {
@@ -188,7 +188,7 @@ func TestAgentRestartAdopts(t *testing.T) {
 	} {
 		t.Run(name, retryOnStall(func(t T) {
 			r := start(t)
-			began := dataplane.Now()
+			began := plane.Now()
 			for _, victim := range []string{r.members(1)[0], r.first.Leader} {
 				r.must(r.Terminate(syscall.SIGKILL, victim))
 				if victim != r.first.Leader {
@@ -219,7 +219,7 @@ func TestSocketRestartAdopts(t *testing.T) {
 	t.Parallel()
 	forgiving := cluster.Options{Nodes: 3, Attach: "socket", Interval: 500 * time.Millisecond, Rounds: 10}
 	r := startCluster(t, forgiving)
-	began := dataplane.Now()
+	began := plane.Now()
 	for _, victims := range [][]string{r.members(2), r.Names()} {
 		r.must(r.Respawn(syscall.SIGKILL, victims...))
 		r.checkMembersUnchanged()
@@ -262,7 +262,7 @@ func (r *rig) waitForDaemonExit(leader, member string) {
 
 // TestIdleDaemonsSleep checks that heartbeats do not wake any daemon, except for a leader that uses the thread pacer.
 func TestIdleDaemonsSleep(t *testing.T) {
-	for _, pacer := range []string{dataplane.PacerKernel, dataplane.PacerThread} {
+	for _, pacer := range []string{plane.PacerKernel, plane.PacerThread} {
 		t.Run(pacer, retryOnStall(func(t T) {
 			r := startCluster(t, cluster.Options{Nodes: 4, Interval: 5 * time.Millisecond, Pacer: pacer})
 			r.watch.Stop()          // A daemon wakes up to serve a watch.
@@ -272,7 +272,7 @@ func TestIdleDaemonsSleep(t *testing.T) {
 				b, a := before[name], after[name]
 				wakes, switches, rounds := a.wakes-b.wakes, a.switches-b.switches, a.round-b.round
 				t.Logf("%s: %d wake-ups, %d context switches in %d rounds, pacer %s", name, wakes, switches, rounds, a.pacer)
-				busy := pacer == dataplane.PacerThread && name == a.leader
+				busy := pacer == plane.PacerThread && name == a.leader
 				switch {
 				case a.pacer != pacer:
 					t.Errorf("%s reports pacer %s", name, a.pacer)

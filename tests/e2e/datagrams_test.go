@@ -14,7 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 )
@@ -125,7 +125,7 @@ func testLostDatagramsDelayEpochLittle(t T) {
 		}
 		r.loseDatagrams(netlab.TotalLoss/5, r.Names()...)
 		removal, _ := r.crashAndCount(victim, "datagrams_total", "taken")
-		delays = append(delays, removal.Last().At.Since(control.Time(removal.Epoch.CommitNS)).Round(time.Millisecond))
+		delays = append(delays, removal.Last().At.Since(rules.Time(removal.Epoch.CommitNS)).Round(time.Millisecond))
 	}
 	slices.Sort(delays)
 	if t.Logf("the last survivor had the epochs after %v", delays); slices.Max(delays) > 3*interval {

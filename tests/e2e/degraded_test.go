@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
@@ -116,7 +116,7 @@ func TestDegradedLeader(t *testing.T) { retryOnStall(testDegradedLeader)(t) }
 func testDegradedLeader(t T) {
 	t.Parallel()
 	r := startCheckedCluster(t, 0)
-	began, sick := dataplane.Now(), r.first.Leader
+	began, sick := plane.Now(), r.first.Leader
 	n := r.named(sick)
 	r.must(os.Remove(scratch(n)))
 	want := "node " + sick + " check_failed"
@@ -358,7 +358,7 @@ func TestFaultsAreNamed(t *testing.T) {
 			f.options.Interval = defaultInterval
 			r := startCluster(t, f.options)
 			r.awaitFindings("", r.Names()...)
-			began, want := dataplane.Now(), f.inject(r)
+			began, want := plane.Now(), f.inject(r)
 			named := r.awaitFindings(want, r.Names()...)
 			if named > f.within {
 				t.Errorf("%q was named after %v, want at most %v", want, named, f.within)
@@ -443,7 +443,7 @@ func TestReleasedDaemonsAreNotDegraded(t *testing.T) {
 	}
 	useRelease(released)
 	r.startAll()
-	began := dataplane.Now()
+	began := plane.Now()
 	time.Sleep(quietSpan)
 	useRelease(downgraded)
 	r.restart(false, downgraded...)
@@ -452,7 +452,7 @@ func TestReleasedDaemonsAreNotDegraded(t *testing.T) {
 	r.awaitFindings("", current...)
 	r.checkOnlyFindings()
 	for _, name := range released {
-		if bad := r.frameCounts()[name][control.ReasonBadTag.String()]; bad != 0 {
+		if bad := r.frameCounts()[name][rules.ReasonBadTag.String()]; bad != 0 {
 			t.Errorf("%s counted %d frames with a bad signature, which raises an alert", name, bad)
 		}
 	}

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/flood"
 )
 
@@ -17,7 +17,7 @@ func testFloodIsOnlyCounted(t T) {
 	r := sharedCluster(t)
 	members := r.members(2)
 	from, member := members[0], members[1]
-	began := dataplane.Now()
+	began := plane.Now()
 	for _, to := range []string{member, r.first.Leader} {
 		for _, kind := range flood.Kinds() {
 			result, err := flood.Send(r.waitContext(), r.Cluster, kind, from, to, 150*time.Millisecond)
@@ -40,9 +40,9 @@ func testFloodIsOnlyCounted(t T) {
 
 // accepted returns the number of regular frames that the target accepted during a flood.
 func accepted(r *flood.Result) (n uint64) {
-	for _, reason := range []control.Reason{
-		control.ReasonBeatTaken, control.ReasonEchoTaken, control.ReasonPromised, control.ReasonPromiseTaken,
-		control.ReasonProbeAnswered, control.ReasonAnswerTaken, control.ReasonHandOverTaken,
+	for _, reason := range []rules.Reason{
+		rules.ReasonBeatTaken, rules.ReasonEchoTaken, rules.ReasonPromised, rules.ReasonPromiseTaken,
+		rules.ReasonProbeAnswered, rules.ReasonAnswerTaken, rules.ReasonHandOverTaken,
 	} {
 		n += r.Counted[reason.String()]
 	}

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/view/publish"
 )
@@ -83,7 +83,7 @@ func TestKeyRotation(t *testing.T) { retryOnStall(testKeyRotation)(t) }
 func testKeyRotation(t T) {
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Nodes: 5, Interval: 50 * time.Millisecond})
-	began := dataplane.Now()
+	began := plane.Now()
 	leader, last := r.first.Leader, r.members(1)[0]
 	outsider := r.newInjector(t, r.members(2)[0], leader, last) // The injector keeps the old key.
 	previous := r.status(leader).Key
@@ -115,7 +115,7 @@ func testKeyRotation(t T) {
 	r.waitForSigningKey(next, last)
 
 	for name, counted := range r.frameCounts() {
-		for _, reason := range []string{control.ReasonUnknownKey.String(), control.ReasonBadTag.String()} {
+		for _, reason := range []string{rules.ReasonUnknownKey.String(), rules.ReasonBadTag.String()} {
 			if refused := counted[reason] - before[name][reason]; refused != 0 {
 				t.Errorf("%s rejected %d frames as %s although no key has been retired", name, refused, reason)
 			}
@@ -132,7 +132,7 @@ func testKeyRotation(t T) {
 	for ctx := r.waitContext(); ; { // The old key is still accepted until its withdrawal is complete.
 		s, err := outsider.to.Client().Stats(ctx)
 		r.must(err)
-		if s.Frames[control.ReasonUnknownKey.String()] > 0 {
+		if s.Frames[rules.ReasonUnknownKey.String()] > 0 {
 			break
 		}
 		r.must(unix.Send(outsider.socket, oldKeyPacket, 0))
@@ -142,7 +142,7 @@ func testKeyRotation(t T) {
 	r.checkNoRemovals(began)
 	for _, name := range r.Names() {
 		for _, e := range r.watch.State(name).Events {
-			if len(e.Suspected) > 0 && control.Time(e.AtNS) > began {
+			if len(e.Suspected) > 0 && rules.Time(e.AtNS) > began {
 				t.Errorf("%s suspected %v", name, e.Suspected)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 )
 
@@ -20,7 +20,7 @@ func TestLostClockFramesAreReplaced(t *testing.T) { retryOnStall(testLostClockFr
 func testLostClockFramesAreReplaced(t T) {
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Nodes: 3, Interval: 50 * time.Millisecond})
-	began, leader := dataplane.Now(), r.first.Leader
+	began, leader := plane.Now(), r.first.Leader
 	n := r.named(leader)
 	before := r.status(leader).Pacing
 	var emptied time.Time
@@ -31,7 +31,7 @@ func testLostClockFramesAreReplaced(t T) {
 		}
 		d, err := n.Client().Status(ctx)
 		r.must(err)
-		if p := d.Pacing; p.Lost >= before.Lost+2 && p.Pacer == dataplane.PacerKernel && p.Ticking {
+		if p := d.Pacing; p.Lost >= before.Lost+2 && p.Pacer == plane.PacerKernel && p.Ticking {
 			break
 		}
 		r.must(context.Cause(ctx))

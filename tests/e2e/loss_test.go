@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/netlab"
 )
 
@@ -22,7 +22,7 @@ func TestLossAtTheBridge(t *testing.T) {
 			victims := r.members(2)
 			victim, spared := victims[0], victims[1]
 			r.must(r.SetLoss(0, 0, spared))
-			fault := dataplane.Now()
+			fault := plane.Now()
 			r.must(r.SetLoss(loss.to, loss.from, victim))
 			removal := r.removed(fault, victim)
 			if got := removal.Record.Removed; len(got) != 1 || got[0] != victim {
@@ -44,10 +44,10 @@ func TestLossKeepsNode(t *testing.T) { retryOnStall(func(t T) { sharedCluster(t)
 // removed.
 func (r *rig) lossKeepsNode() {
 	r.Helper()
-	began, victim := dataplane.Now(), r.members(1)[0]
+	began, victim := plane.Now(), r.members(1)[0]
 	relayed := func() (n uint64) {
 		for _, counted := range r.frameCounts() {
-			n += counted[control.ReasonRelayedEcho.String()]
+			n += counted[rules.ReasonRelayedEcho.String()]
 		}
 		return n
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 )
@@ -25,7 +25,7 @@ func testNetworkStallRemovesNoRack(t T) {
 	)
 	r := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 100 * time.Millisecond})
 	r.waitForSeats()
-	before, began := incarnations(r.agreed(r.Names()...)), dataplane.Now()
+	before, began := incarnations(r.agreed(r.Names()...)), plane.Now()
 
 	// The first stall moves the leadership to high slots. Those win the elections after the second stall again.
 	for _, length := range []time.Duration{time.Second, stall} {

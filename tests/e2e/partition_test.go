@@ -9,25 +9,25 @@ import (
 
 	"github.com/cilium/ebpf"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 	"rollcall/view/publish"
 )
 
 // register reads a node's acceptor state from its pinned BPF map.
-func (r *rig) register(n *cluster.Node) control.Register {
+func (r *rig) register(n *cluster.Node) rules.Register {
 	r.Helper()
 	m, err := ebpf.LoadPinnedMap(filepath.Join(n.PinDir(), r.Options().Lab, "rc_group"), &ebpf.LoadPinOptions{ReadOnly: true})
 	r.must(err)
 	defer m.Close()
 	b, err := m.LookupBytes(uint32(0))
 	r.must(err)
-	if len(b) < int(unsafe.Sizeof(control.Register{})) {
+	if len(b) < int(unsafe.Sizeof(rules.Register{})) {
 		r.Fatalf("rc_group has %d bytes", len(b))
 	}
-	return *(*control.Register)(unsafe.Pointer(&b[0]))
+	return *(*rules.Register)(unsafe.Pointer(&b[0]))
 }
 
 // TestCutNodeKnowsFirst checks that a disconnected node's lease expires before the other nodes commit a view without
@@ -50,7 +50,7 @@ func TestCutNodeKnowsFirst(t *testing.T) {
 				t.Fatalf("before the cut: valid %v, exit code %d", reader.Valid(), code)
 			}
 
-			fault := dataplane.Now()
+			fault := plane.Now()
 			r.must(r.Cut(netlab.Closed, victim))
 			removal := r.removed(fault, victim)
 			if until := r.register(n).LeaseUntil; until == 0 || uint64(until) >= removal.Record.CommitNS {
@@ -85,7 +85,7 @@ func TestCutNodeKnowsFirst(t *testing.T) {
 func TestNoQuorumNoView(t *testing.T) {
 	r := sharedCluster(t)
 	cut := r.members(len(r.Names())/2 + 1)
-	fault := dataplane.Now()
+	fault := plane.Now()
 	r.must(r.Cut(netlab.Closed, cut...))
 	r.until("all views are invalid", r.Names(), func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })
 	for _, n := range r.Nodes() {
@@ -124,7 +124,7 @@ func TestPartitionMajorityContinues(t *testing.T) {
 	r := sharedCluster(t)
 	minority := append(r.members(2), r.first.Leader)
 	majority := r.without(minority...)
-	fault := dataplane.Now()
+	fault := plane.Now()
 	r.must(r.Partition(minority))
 	d := r.agreed(majority...)
 	r.until("the minority's views are invalid", minority, func(s cluster.NodeState) bool { return s.View != nil && !s.View.Valid })

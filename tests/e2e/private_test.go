@@ -19,7 +19,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"rollcall/control"
+	"rollcall/control/record"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/lab/labtest"
@@ -260,7 +260,7 @@ func TestJobStartsOnlyWithStoredVoters(t *testing.T) {
 	t.Parallel()
 	j := newPrivateJob(t, startBareSite(t, cluster.Options{Nodes: 5}))
 	j.start("", `sh -c 'read -r record < ${ROLLCALL_SOCKET%/*}/state/record.json; echo "$record" > record'`).finish()
-	var record control.InstanceRecord
+	var record record.InstanceRecord
 	must.Do(t, json.Unmarshal([]byte(j.read("record")), &record))
 	needed := record.Anchor
 	if record.Settled {

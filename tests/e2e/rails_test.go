@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 	"rollcall/view/publish"
@@ -22,7 +22,7 @@ func TestDeadRail(t *testing.T) { retryOnStall(testDeadRail)(t) }
 func testDeadRail(t T) {
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Nodes: 5, Rails: 2, Interval: 50 * time.Millisecond})
-	began := dataplane.Now()
+	began := plane.Now()
 	m := r.members(1)[0]
 	r.must(r.CutRail(0, netlab.Closed, m))
 	r.waitForRailEvents("rail_lost", []string{m}, r.first.Leader)
@@ -78,7 +78,7 @@ func testDeadRailOfGroups(t T) {
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Groups: 3, PerGroup: 2, Rails: 2, Interval: 50 * time.Millisecond})
 	r.waitForSeats()
-	began := dataplane.Now()
+	began := plane.Now()
 	r.must(r.CutRail(0, netlab.Closed, r.Names()...))
 	leaders := map[string]bool{}
 	for _, name := range r.Names() {

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/stalls"
 	"rollcall/tests/must"
@@ -64,27 +64,27 @@ func retryIfStalled(t T, recorder *stalls.Recorder, test func(T)) {
 // observed is what an attempt needs to know about a cluster. *rig implements it.
 type observed interface {
 	Options() cluster.Options
-	ChangedAt() control.Time
+	ChangedAt() rules.Time
 	eventsByNode() [][]publish.EventDocument
 }
 
 // subject is a cluster that an attempt uses.
 type subject struct {
 	observed
-	since control.Time // since is when the test got the cluster. Earlier stalls and verdicts do not count.
+	since rules.Time // since is when the test got the cluster. Earlier stalls and verdicts do not count.
 	// stepBegan and failedAt are the times of stalls.Failure. They are zero until the attempt fails.
-	stepBegan, failedAt control.Time
+	stepBegan, failedAt rules.Time
 	expected            []expectedRemoval
 }
 
 // expectedRemoval records that a test caused a fault, and then waited successfully for a view without some nodes.
 type expectedRemoval struct {
 	nodes         []string
-	fault, seenAt control.Time
+	fault, seenAt rules.Time
 }
 
 // noteRemoval notifies an attempt that the test has seen the removal that it expected after a fault.
-func (r *rig) noteRemoval(fault control.Time, nodes []string) {
+func (r *rig) noteRemoval(fault rules.Time, nodes []string) {
 	a, ok := r.T.(*attempt)
 	if !ok {
 		return
@@ -93,13 +93,13 @@ func (r *rig) noteRemoval(fault control.Time, nodes []string) {
 	defer a.mu.Unlock()
 	for _, s := range a.subjects {
 		if s.observed == observed(r) {
-			s.expected = append(s.expected, expectedRemoval{slices.Clone(nodes), fault, dataplane.Now()})
+			s.expected = append(s.expected, expectedRemoval{slices.Clone(nodes), fault, plane.Now()})
 		}
 	}
 }
 
 // wasExpected reports whether the test expected all the given nodes to be removed at the given time.
-func (s *subject) wasExpected(at control.Time, nodes []string) bool {
+func (s *subject) wasExpected(at rules.Time, nodes []string) bool {
 	return slices.ContainsFunc(s.expected, func(e expectedRemoval) bool {
 		return e.fault.Before(at) && at.Before(e.seenAt) && len(cluster.Without(nodes, e.nodes...)) == 0
 	})
@@ -124,7 +124,7 @@ func (s *subject) verdicts() (all []stalls.Verdict) {
 				lost = []string{leaders[e.Level]}
 			}
 			leaders[e.Level] = cmp.Or(e.Leader, leaders[e.Level])
-			if at := control.Time(cmp.Or(e.VerdictNS, e.AtNS)); len(lost) > 0 && s.since.Before(at) {
+			if at := rules.Time(cmp.Or(e.VerdictNS, e.AtNS)); len(lost) > 0 && s.since.Before(at) {
 				all = append(all, stalls.Verdict{At: at, WasExpected: s.wasExpected(at, lost)})
 			}
 		}
@@ -162,7 +162,7 @@ func watchStalls(t T, c observed) {
 	defer a.mu.Unlock()
 	if len(a.failures) == 0 {
 		a.subjects = slices.DeleteFunc(a.subjects, func(s *subject) bool { return s.observed == c })
-		a.subjects = append(a.subjects, &subject{observed: c, since: dataplane.Now()})
+		a.subjects = append(a.subjects, &subject{observed: c, since: plane.Now()})
 	}
 }
 
@@ -221,7 +221,7 @@ func (a *attempt) Errorf(format string, args ...any) {
 	if len(a.failures) == 0 {
 		for _, s := range a.subjects {
 			s.stepBegan = max(s.since, s.ChangedAt())
-			s.failedAt = dataplane.Now()
+			s.failedAt = plane.Now()
 		}
 	}
 	firstLine, _, _ := strings.Cut(fmt.Sprintf(format, args...), "\n")
@@ -253,14 +253,14 @@ func (a *attempt) Context() context.Context { return a.ctx }
 
 // fakeCluster is an observed cluster with an interval of 10 ms.
 type fakeCluster struct {
-	changedAt control.Time
+	changedAt rules.Time
 	events    []publish.EventDocument // events holds the events of its only node.
 }
 
 func (*fakeCluster) Options() cluster.Options {
 	return cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}
 }
-func (c *fakeCluster) ChangedAt() control.Time { return c.changedAt }
+func (c *fakeCluster) ChangedAt() rules.Time { return c.changedAt }
 func (c *fakeCluster) eventsByNode() [][]publish.EventDocument {
 	return [][]publish.EventDocument{c.events}
 }
@@ -294,7 +294,7 @@ func TestRetryNeedsAStall(t *testing.T) {
 		"a stall after the failure": {-time.Hour, 1, "run cleanup failed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			now := dataplane.Now()
+			now := plane.Now()
 			recorded := stalls.Recorded(stalls.Lateness{At: now.Add(-c.stalledAgo), By: 100 * time.Millisecond})
 			outer := &outcomeTest{T: t}
 			retryIfStalled(outer, recorded, func(t T) {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"rollcall/cmd/testbridge"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
@@ -286,7 +286,7 @@ func (r *rig) reboot(names ...string) {
 }
 
 // removed waits until all other nodes have removed the crashed nodes, and returns the details.
-func (r *rig) removed(fault control.Time, crashed ...string) *cluster.Removal {
+func (r *rig) removed(fault rules.Time, crashed ...string) *cluster.Removal {
 	r.Helper()
 	removal, err := r.watch.Removed(r.waitContext(), fault, crashed, r.without(crashed...))
 	r.must(err)
@@ -328,9 +328,9 @@ func (r *rig) crashOne(victim string, rounds int) *cluster.Removal {
 }
 
 // installs returns the events for the views that a node installed after the given time.
-func installs(s cluster.NodeState, after control.Time) []publish.EventDocument {
+func installs(s cluster.NodeState, after rules.Time) []publish.EventDocument {
 	return slices.DeleteFunc(slices.Clone(s.Events), func(e publish.EventDocument) bool {
-		return e.Kind != "installed" || control.Time(e.InstallNS) <= after
+		return e.Kind != "installed" || rules.Time(e.InstallNS) <= after
 	})
 }
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
@@ -134,7 +134,7 @@ func TestStructureFails(t *testing.T) {
 		names := r.otherGroup()
 		n := r.named(names[1])
 		before := incarnations(r.watch.State(names[1]).View)
-		fault := dataplane.Now()
+		fault := plane.Now()
 		r.must(r.Network().SetUplink(n.Segment, netlab.Closed))
 		removal := r.removed(fault, names...)
 		for _, name := range names {

@@ -19,8 +19,8 @@ import (
 	"github.com/cilium/ebpf"
 	"golang.org/x/sys/unix"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
@@ -54,10 +54,10 @@ func TestHeartbeatsNeverLockReadersOut(t *testing.T) {
 			o.Interval = 50 * time.Millisecond
 			r := startCluster(t, o)
 			for _, n := range r.Nodes() {
-				b, err := unix.Mmap(receivePages(r, n)[1], 0, int(unsafe.Sizeof(control.Register{})), unix.PROT_READ, unix.MAP_SHARED)
+				b, err := unix.Mmap(receivePages(r, n)[1], 0, int(unsafe.Sizeof(rules.Register{})), unix.PROT_READ, unix.MAP_SHARED)
 				r.must(err)
 				defer unix.Munmap(b)
-				if err := awaitUnlockedHeartbeats(r.waitContext(), (*control.Register)(unsafe.Pointer(&b[0]))); err != nil {
+				if err := awaitUnlockedHeartbeats(r.waitContext(), (*rules.Register)(unsafe.Pointer(&b[0]))); err != nil {
 					t.Errorf("%s: %v", n.Name, err)
 				}
 			}
@@ -66,10 +66,10 @@ func TestHeartbeatsNeverLockReadersOut(t *testing.T) {
 }
 
 // awaitUnlockedHeartbeats waits until ten heartbeats in a row have extended the lease without changing the version.
-func awaitUnlockedHeartbeats(ctx context.Context, shared *control.Register) error {
-	var first, last control.Register
+func awaitUnlockedHeartbeats(ctx context.Context, shared *rules.Register) error {
+	var first, last rules.Register
 	for version := uint32(1); ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
-		dataplane.ReadRegister(&last, shared)
+		plane.ReadRegister(&last, shared)
 		if now := atomic.LoadUint32(&shared.Version); now != version {
 			version, first = now, last
 		} else if last.BeatRound >= first.BeatRound+10 && last.LeaseUntil > first.LeaseUntil {

@@ -14,7 +14,7 @@
 // explorer advances at will, by one interval or by a long jump. Frames and messages stay in the network until the
 // explorer delivers them, in any order, twice, or never. Daemons step when the explorer lets them. Hosts crash and
 // boot, daemons restart, members leave and join, and any member may campaign at any time. The model runs the unmodified
-// control.Host and control.Kernel. It copies and compares daemons by reflection on their memory (snapshot.go), without
+// control.Host and rules.Kernel. It copies and compares daemons by reflection on their memory (snapshot.go), without
 // support from package control.
 //
 // Exploration starts from an opening, which is a state that a script has prepared. The script bootstraps the cluster

@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // Kind is the kind of an event.
@@ -105,9 +106,9 @@ func (h *host) Enabled() []Kind {
 		l = append(l, VMCommand)
 	}
 	switch h.reg(0).State {
-	case control.RegisterMember:
+	case rules.RegisterMember:
 		l = append(l, Leave)
-	case control.RegisterVacant:
+	case rules.RegisterVacant:
 		l = append(l, Rejoin)
 	}
 	return l
@@ -126,8 +127,8 @@ func (h *host) beating() bool {
 // leadsOrCampaigns reports whether the host has promised its own ballot at any level.
 func (h *host) leadsOrCampaigns() bool {
 	for level := range h.top + 1 {
-		r := h.reg(control.SeatAt(level))
-		if r.State != control.RegisterVacant && r.Promised != 0 && r.Promised.Slot() == r.Slot {
+		r := h.reg(rules.SeatAt(level))
+		if r.State != rules.RegisterVacant && r.Promised != 0 && r.Promised.Slot() == r.Slot {
 			return true
 		}
 	}
@@ -151,7 +152,7 @@ func (w *World) Do(e Event, keep bool) {
 			w.receive(h, p)
 		default:
 			m := *p.message
-			w.step(h, control.HostInput{Message: &m})
+			w.step(h, protocol.HostInput{Message: &m})
 		}
 		w.stepIfEager(p.to)
 	} else {
@@ -171,7 +172,7 @@ const maxEagerSteps = 5
 // stepIfEager steps a woken daemon immediately if the world is eager.
 func (w *World) stepIfEager(i int) {
 	for n := 0; n < maxEagerSteps && w.eager && w.hosts[i].due() && w.Violation() == nil; n++ {
-		w.step(w.own(i), control.HostInput{})
+		w.step(w.own(i), protocol.HostInput{})
 	}
 }
 
@@ -190,22 +191,22 @@ func (w *World) apply(k Kind, i int) {
 	h := w.own(i)
 	switch k {
 	case Step:
-		w.step(h, control.HostInput{})
+		w.step(h, protocol.HostInput{})
 	case Tick:
 		h.clock = h.clock.Add(interval)
-		w.step(h, control.HostInput{})
+		w.step(h, protocol.HostInput{})
 		w.sendHeartbeats(h)
 	case Beat:
 		h.clock = h.clock.Add(interval)
 		w.sendHeartbeats(h)
 	case Sleep:
 		h.clock = h.clock.Add(w.longJump)
-		w.step(h, control.HostInput{})
+		w.step(h, protocol.HostInput{})
 		w.sendHeartbeats(h)
 	case Leave:
-		w.step(h, control.HostInput{Order: control.OrderLeave})
+		w.step(h, protocol.HostInput{Order: protocol.OrderLeave})
 	case Rejoin:
-		w.step(h, control.HostInput{Order: control.OrderJoin})
+		w.step(h, protocol.HostInput{Order: protocol.OrderJoin})
 	case VMCommand:
 		w.giveVMCommand(h)
 	case Crash:

@@ -7,7 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 )
 
@@ -132,8 +133,8 @@ func TestDigestCoversHostState(t *testing.T) {
 		"record":     func(h *host) { h.record.Epoch++ },
 		"lease":      func(h *host) { h.reg(0).LeaseUntil++ },
 		"node": func(h *host) {
-			h.daemon.Step(h.clock, control.HostInput{
-				Registers: &[control.Places]control.Register{*h.reg(0)}, Tallies: new([control.Levels]*control.Tally), Order: control.OrderLeave,
+			h.daemon.Step(h.clock, protocol.HostInput{
+				Registers: &[rules.Places]rules.Register{*h.reg(0)}, Tallies: new([rules.Levels]*rules.Tally), Order: protocol.OrderLeave,
 			})
 		},
 	} {

@@ -6,7 +6,8 @@ import (
 	"slices"
 	"unsafe"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/tests/explore/memory"
 	"rollcall/tests/world"
@@ -42,7 +43,7 @@ type proposal struct {
 // decision is a view that a quorum has accepted.
 type decision struct {
 	viewID
-	members control.Bitmap
+	members rules.Bitmap
 	digest  uint64
 }
 
@@ -84,11 +85,11 @@ func (l *ledger) fail(guarantee, format string, args ...any) {
 
 // majority reports whether have contains more than half of the voters in of, or exactly half including the lowest slot.
 // Above level 0, group leaders do not vote.
-func majority(level uint8, have, of control.Bitmap) bool {
-	in, out, lowest := 0, 0, uint16(control.Slots)
+func majority(level uint8, have, of rules.Bitmap) bool {
+	in, out, lowest := 0, 0, uint16(rules.Slots)
 	for s := range of.All() {
 		switch {
-		case level > 0 && s < control.FirstSeat:
+		case level > 0 && s < rules.FirstSeat:
 			continue
 		case have.Has(s):
 			in++
@@ -145,7 +146,7 @@ func (l *ledger) accepted(s *observation) {
 	if !s.votes {
 		return
 	}
-	late, quorum := l.superseded(s.view), func(have, of control.Bitmap) bool { return majority(s.view.level, have, of) }
+	late, quorum := l.superseded(s.view), func(have, of rules.Bitmap) bool { return majority(s.view.level, have, of) }
 	if p.Cast(s.slot, late); late && p.DecidedLate(quorum) {
 		l.fail("G3", "%v is decided while %+v is active", s.view, l.newest)
 	}
@@ -177,7 +178,7 @@ func (l *ledger) checkGenerationStart(s *observation) {
 	l.generationStarts = append(l.generationStarts, start)
 }
 
-func (l *ledger) decide(p *proposal, roster *control.Roster) {
+func (l *ledger) decide(p *proposal, roster *rules.Roster) {
 	if d := l.find(p.viewID); d != nil {
 		if d.members != p.New || d.digest != p.Digest {
 			l.fail("G1", "%v was decided as %x with digest %x, and under %v as %x with digest %x",
@@ -199,10 +200,10 @@ func (l *ledger) decide(p *proposal, roster *control.Roster) {
 	}
 	for i := range roster.Seats {
 		s := &roster.Seats[i]
-		if s.Slot >= control.FirstSeat || !p.New.Has(s.Slot) || s.Below.Term() != 0 {
+		if s.Slot >= rules.FirstSeat || !p.New.Has(s.Slot) || s.Below.Term() != 0 {
 			continue
 		}
-		appointed := appointment{p.instance, p.group*control.PerBranch + s.Slot, s.Below.Generation(), hostIndex(s.Name)}
+		appointed := appointment{p.instance, p.group*rules.PerBranch + s.Slot, s.Below.Generation(), hostIndex(s.Name)}
 		for _, o := range l.appointed {
 			if o.instance == appointed.instance && o.group == appointed.group && o.generation == appointed.generation && o.host != appointed.host {
 				l.fail("generations", "generation %d of group %d is assigned to both n%d and n%d",
@@ -385,12 +386,12 @@ type observation struct {
 	host int
 	view viewID
 
-	proposal       control.Proposal // proposal is the accepted proposal.
-	slot           uint16           // slot is the slot of the register that accepted it.
-	votes          bool             // votes is set if the roster assigns that slot to the register's incarnation.
-	roster         *control.Roster  // roster is the roster of the proposal.
-	members        control.Bitmap   // members holds the members of a committed view.
-	hash           uint64           // hash is the hash of a published view.
+	proposal       rules.Proposal // proposal is the accepted proposal.
+	slot           uint16         // slot is the slot of the register that accepted it.
+	votes          bool           // votes is set if the roster assigns that slot to the register's incarnation.
+	roster         *rules.Roster  // roster is the roster of the proposal.
+	members        rules.Bitmap   // members holds the members of a committed view.
+	hash           uint64         // hash is the hash of a published view.
 	cluster        *view.ClusterView
 	before         epoch          // before is the epoch that the host published previously.
 	placement      *virtual.Table // placement assigns VMs to hosts in a published epoch.
@@ -426,7 +427,7 @@ func violationOf(h *host, guarantee, format string, args ...any) observation {
 }
 
 // checkRegister checks and records the changes that a request frame made to a register.
-func (w *World) checkRegister(h *host, p control.Place, before *control.Register) {
+func (w *World) checkRegister(h *host, p rules.Place, before *rules.Register) {
 	r := h.reg(p)
 	if r.Promised < before.Promised || r.Accepted.Less(before.Accepted.Ballot, before.Accepted.Seq) {
 		w.observe(violationOf(h, "G9", "register %d of n%d went back: promised %v to %v, accepted %v/%d to %v/%d", p, h.id,
@@ -450,7 +451,7 @@ func (w *World) checkRegister(h *host, p control.Place, before *control.Register
 
 // vote returns the observation that a register accepted a proposal. The proposal's roster determines whether the vote
 // counts, even if the host's own daemon does not hold that roster.
-func (w *World) vote(h *host, r *control.Register) observation {
+func (w *World) vote(h *host, r *rules.Register) observation {
 	s := observation{kind: observedAccept, host: h.id, view: viewIDOf(r, r.Accepted.Ballot, r.Accepted.Seq), proposal: r.Accepted, slot: r.Slot}
 	if s.roster = w.rosters[r.Accepted.Roster]; s.roster != nil {
 		seat := s.roster.At(r.Slot)
@@ -460,9 +461,9 @@ func (w *World) vote(h *host, r *control.Register) observation {
 }
 
 // checkReply checks that a tally counts a reply only from the incarnation that the roster lists for the slot.
-func (w *World) checkReply(h *host, f *control.Frame, reason control.Reason) {
+func (w *World) checkReply(h *host, f *rules.Frame, reason rules.Reason) {
 	switch reason {
-	case control.ReasonEchoTaken, control.ReasonPromiseTaken, control.ReasonAnswerTaken:
+	case rules.ReasonEchoTaken, rules.ReasonPromiseTaken, rules.ReasonAnswerTaken:
 		if expected := h.levels[f.Level].members[index(f.From)].Expected; f.Reply.Incarnation != expected {
 			w.observe(violationOf(h, "votes", "n%d counts incarnation %x in slot %d, but its roster lists %x",
 				h.id, f.Reply.Incarnation, f.From, expected))
@@ -470,7 +471,7 @@ func (w *World) checkReply(h *host, f *control.Frame, reason control.Reason) {
 	}
 }
 
-func viewIDOf(r *control.Register, b control.Ballot, seq uint64) viewID {
+func viewIDOf(r *rules.Register, b rules.Ballot, seq uint64) viewID {
 	return viewID{r.Instance, r.Level, r.Group, b.Generation(), seq}
 }
 
@@ -503,11 +504,11 @@ func (w *World) giveVMCommand(h *host) {
 	o, cluster := h.user.Order(h.id)
 	w.tracef(h, "  %s %s", o.Kind, cluster)
 	w.observe(observation{kind: observedCommand, host: h.id, virtualCluster: cluster})
-	w.step(h, control.HostInput{Virtual: &o})
+	w.step(h, protocol.HostInput{Virtual: &o})
 }
 
 // reportOutcome passes the outcome of a command to the host's user.
-func (w *World) reportOutcome(h *host, o control.VirtualOutcome) {
+func (w *World) reportOutcome(h *host, o protocol.VirtualOutcome) {
 	if o.ID&migrationBit != 0 {
 		return
 	}

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/virtual"
 	"rollcall/tests/world/vms"
 )
@@ -74,7 +74,7 @@ func (w *World) requestMigration(h *host) {
 func (w *World) sendMigrationCommand(h *host, o *virtual.Order) {
 	w.tracef(h, "  %s %s %s", o.Kind, o.Names, o.To)
 	h.migration.lastID++
-	w.step(h, control.HostInput{Virtual: &control.VirtualOrder{ID: migrationBit | uint64(h.id)<<32 | h.migration.lastID, Order: o}})
+	w.step(h, protocol.HostInput{Virtual: &protocol.VirtualOrder{ID: migrationBit | uint64(h.id)<<32 | h.migration.lastID, Order: o}})
 }
 
 // running returns the VMs on a host that can reach the network. It excludes a VM that the host has stopped for a
@@ -125,7 +125,7 @@ func (w *World) advanceMigration() {
 func lateMigrationReport() *World {
 	w := migrating()
 	w.apply(finishMigration, 1)
-	copies := slices.DeleteFunc(slices.Clone(w.packets), func(p packet) bool { return !p.isMessage(control.MessageVirtual) })
+	copies := slices.DeleteFunc(slices.Clone(w.packets), func(p packet) bool { return !p.isMessage(protocol.MessageVirtual) })
 	w.runUntil(func() bool { _, m := w.hosts[1].outgoingVM(); return m == nil && w.agreed(len(w.hosts)) })
 	for w.migrationSource() != 1 {
 		w.advanceMigration()

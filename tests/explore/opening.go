@@ -4,7 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/tests/world/vms"
 )
 
@@ -107,8 +108,8 @@ func (w *World) bootstrap() *World {
 // anchored reports whether all hosts vote, and know that a majority of the founders has the view on disk.
 func (w *World) anchored() bool {
 	return !slices.ContainsFunc(w.hosts, func(h *host) bool {
-		r := h.reg(control.SeatAt(w.top))
-		return r.State != control.RegisterMember || r.Accepted.Old != r.Accepted.New || slices.Contains(w.founders, h.peer.Name) && !h.record.Settled
+		r := h.reg(rules.SeatAt(w.top))
+		return r.State != rules.RegisterMember || r.Accepted.Old != r.Accepted.New || slices.Contains(w.founders, h.peer.Name) && !h.record.Settled
 	})
 }
 
@@ -121,7 +122,7 @@ func (w *World) agreed(n int) bool {
 
 // leads reports whether a host leads its group.
 func (w *World) leads(i int) bool {
-	h, regs := w.hosts[i], [control.Places]control.Register{}
+	h, regs := w.hosts[i], [rules.Places]rules.Register{}
 	for p := range h.numRegisters() {
 		regs[p] = *h.reg(p)
 	}
@@ -176,7 +177,7 @@ func (w *World) idle(away []int) {
 			woken = true
 		}
 		least = min(least, h.daemon.Deadline().Since(h.clock))
-		if at := h.nextHeartbeat(); at != control.MaxTime {
+		if at := h.nextHeartbeat(); at != rules.MaxTime {
 			least = min(least, at.Since(h.clock))
 		}
 	}
@@ -262,8 +263,8 @@ func lateAndNewCommand() *World {
 	made := w.hosts[2].publishedEpoch.number + 1
 	w.apply(VMCommand, 2)
 	w.runUntil(func() bool { // Drop the first confirmation, so that the command is sent again.
-		w.packets = slices.DeleteFunc(w.packets, func(p packet) bool { return p.isMessage(control.MessageOrdered) })
-		return slices.ContainsFunc(w.packets, func(p packet) bool { return p.isMessage(control.MessageVirtual) && p.message.Epoch == made })
+		w.packets = slices.DeleteFunc(w.packets, func(p packet) bool { return p.isMessage(protocol.MessageOrdered) })
+		return slices.ContainsFunc(w.packets, func(p packet) bool { return p.isMessage(protocol.MessageVirtual) && p.message.Epoch == made })
 	})
 	copies := w.takeMessages()
 	w.runUntil(func() bool { return w.hosts[2].user.CanSubmit() && w.agreed(3) })
@@ -327,17 +328,17 @@ func staleLeader() *World {
 	}
 	w.runUntil(func() bool { return w.leads(sleeper) && w.agreed(3) })
 	founder, other := w.hosts[0], w.hosts[back]
-	only := func(members control.Bitmap) func() bool {
+	only := func(members rules.Bitmap) func() bool {
 		return func() bool {
 			return founder.reg(0).Committed.Members == members && founder.publishedEpoch.number == founder.reg(0).Committed.Seq
 		}
 	}
-	w.runUntil(only(control.Of(founder.reg(0).Slot, other.reg(0).Slot)), sleeper)
+	w.runUntil(only(rules.Of(founder.reg(0).Slot, other.reg(0).Slot)), sleeper)
 	w.apply(Leave, back)
-	w.runUntil(only(control.Of(founder.reg(0).Slot)), sleeper)
-	w.runUntil(func() bool { return other.reg(0).State == control.RegisterVacant }, sleeper)
+	w.runUntil(only(rules.Of(founder.reg(0).Slot)), sleeper)
+	w.runUntil(func() bool { return other.reg(0).State == rules.RegisterVacant }, sleeper)
 	w.apply(Rejoin, back)
-	w.runUntil(func() bool { return other.reg(0).State == control.RegisterJoining }, sleeper)
+	w.runUntil(func() bool { return other.reg(0).State == rules.RegisterJoining }, sleeper)
 	return w
 }
 
@@ -350,7 +351,7 @@ func transferDuringElection() *World {
 	w.apply(Leave, 0)
 	w.apply(Tick, 0)
 	w.runUntil(func() bool {
-		return slices.ContainsFunc(w.packets, func(p packet) bool { return p.frame != nil && p.frame.Kind == control.KindHandOver })
+		return slices.ContainsFunc(w.packets, func(p packet) bool { return p.frame != nil && p.frame.Kind == rules.KindHandOver })
 	}, 1, 2)
 	return w
 }
@@ -398,7 +399,7 @@ func joinDuringRemoval() *World {
 		w.runUntil(func() bool { return w.agreed(i + 1) })
 	}
 	w.apply(Boot, 3)
-	w.runUntil(func() bool { return w.hosts[3].reg(0).State == control.RegisterJoining })
+	w.runUntil(func() bool { return w.hosts[3].reg(0).State == rules.RegisterJoining })
 	w.apply(Leave, 2)
 	w.runUntil(w.proposesRemoval)
 	return w
@@ -426,7 +427,7 @@ func rebootedFounders() *World {
 
 // proposed reports whether a founder's bootstrap proposal is in transit.
 func (w *World) proposed() bool {
-	return slices.ContainsFunc(w.packets, func(p packet) bool { return p.isMessage(control.MessagePropose) })
+	return slices.ContainsFunc(w.packets, func(p packet) bool { return p.isMessage(protocol.MessagePropose) })
 }
 
 // idleCluster returns an idle cluster of n groups with one founder in each.
@@ -455,7 +456,7 @@ func isolatedVMHost() *World {
 	w := clusterWithVMs(3, 1)
 	w.apply(cut, 2)
 	w.runUntil(func() bool {
-		a := &w.hosts[0].reg(control.SeatAt(1)).Accepted
+		a := &w.hosts[0].reg(rules.SeatAt(1)).Accepted
 		return a.Seq > w.ledger.latest.Epoch() && !a.New.Has(2)
 	})
 	return w
@@ -530,10 +531,10 @@ func returningGroup() *World {
 func rebootedRoot() *World {
 	w := NewGroups(4, 1, 1).bootstrap()
 	w.apply(Crash, 0)
-	seat := control.SeatAt(1)
+	seat := rules.SeatAt(1)
 	w.runUntil(func() bool {
 		return slices.ContainsFunc(w.hosts, func(h *host) bool {
-			return h.reg(seat).Accepted.Seq != 0 && !h.reg(seat).Accepted.New.Has(control.FirstSeat)
+			return h.reg(seat).Accepted.Seq != 0 && !h.reg(seat).Accepted.New.Has(rules.FirstSeat)
 		})
 	}, 0)
 	w.apply(Boot, 0)

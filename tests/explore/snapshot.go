@@ -5,6 +5,9 @@ import (
 	"unsafe"
 
 	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
 	"rollcall/tests/explore/memory"
 	"rollcall/tests/world/vms"
 )
@@ -58,15 +61,15 @@ func newShape(top uint8, rounds int, longJump time.Duration, slots []int, ignore
 var plain = memory.Rules{Ignore: []string{"Member.Name", "epoch.table", "epoch.groups", "RTTNS", "SilenceUS"}}
 
 var (
-	registerPlan  = memory.PlanFor[control.Register](&plain)
-	askingPlan    = memory.PlanFor[control.Asking](&plain)
-	heardPlan     = memory.PlanFor[control.Heard](&plain)
-	memberPlan    = memory.PlanFor[control.Member](&plain)
+	registerPlan  = memory.PlanFor[rules.Register](&plain)
+	askingPlan    = memory.PlanFor[rules.Asking](&plain)
+	heardPlan     = memory.PlanFor[rules.Heard](&plain)
+	memberPlan    = memory.PlanFor[rules.Member](&plain)
 	userPlan      = memory.PlanFor[vms.User](&plain)
 	migrationPlan = memory.PlanFor[migration](&plain)
-	recordPlan    = memory.PlanFor[control.InstanceRecord](&plain)
-	framePlan     = memory.PlanFor[control.Frame](&plain)
-	messagePlan   = memory.PlanFor[control.Message](&plain)
+	recordPlan    = memory.PlanFor[record.InstanceRecord](&plain)
+	framePlan     = memory.PlanFor[rules.Frame](&plain)
+	messagePlan   = memory.PlanFor[protocol.Message](&plain)
 	viewIDPlan    = memory.PlanFor[viewID](&plain)
 	proposalPlan  = memory.PlanFor[proposal](&plain)
 	decisionPlan  = memory.PlanFor[decision](&plain)
@@ -108,11 +111,11 @@ func (h *host) Digest() uint64 {
 func (s *levelState) digest(x *memory.Hash, usedSlots int) {
 	x.Add(askingPlan, unsafe.Pointer(&s.asking))
 	for i := range usedSlots {
-		if s.heard[i] != (control.Heard{}) {
+		if s.heard[i] != (rules.Heard{}) {
 			x.Word(uint64(i))
 			x.Add(heardPlan, unsafe.Pointer(&s.heard[i]))
 		}
-		if s.members[i] != (control.Member{}) {
+		if s.members[i] != (rules.Member{}) {
 			x.Word(uint64(i))
 			x.Add(memberPlan, unsafe.Pointer(&s.members[i]))
 		}

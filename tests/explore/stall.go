@@ -7,7 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -173,7 +174,7 @@ func (w *stallWalk) isOutOfGroup(m view.Identity) bool {
 	h := w.hosts[hostIndex(m.Name)]
 	return h.reg(0).Incarnation != m.Incarnation || slices.ContainsFunc(w.hostsIn(h.group), func(other *host) bool {
 		r := other.reg(0)
-		return r.State == control.RegisterMember && r.Committed.Seq > h.reg(0).Committed.Seq && !r.Committed.Members.Has(m.Slot)
+		return r.State == rules.RegisterMember && r.Committed.Seq > h.reg(0).Committed.Seq && !r.Committed.Members.Has(m.Slot)
 	})
 }
 
@@ -197,7 +198,7 @@ func (w *stallWalk) nextEvent() bool {
 	default: // The daemon reports answers in the order of the probes.
 		p := w.probes[0]
 		if w.probes = w.probes[1:]; !w.stall.separates(w.hosts[p.from], w.hosts[p.to]) {
-			w.step(w.own(p.from), control.HostInput{Answered: []string{w.hosts[p.to].peer.RPC}})
+			w.step(w.own(p.from), protocol.HostInput{Answered: []string{w.hosts[p.to].peer.RPC}})
 		}
 	}
 	return true
@@ -217,7 +218,7 @@ func (w *stallWalk) deliver(i int) {
 }
 
 // advance moves all clocks to the next deadline or heartbeat. It reports false once the end is reached.
-func (w *stallWalk) advance(end control.Time) bool {
+func (w *stallWalk) advance(end rules.Time) bool {
 	step := end.Since(w.hosts[0].clock)
 	if step <= 0 {
 		return false

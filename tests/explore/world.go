@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/tests/world"
 	"rollcall/tests/world/vms"
@@ -32,7 +35,7 @@ type World struct {
 	observer func(observation) // observer, if set, receives the observations instead of the ledger.
 	scratch  *scratch          // scratch is shared by all clones.
 	// rosters holds every roster that any daemon has held, by version. It is shared by all clones.
-	rosters map[uint64]*control.Roster
+	rosters map[uint64]*rules.Roster
 	offers  []virtual.Host // offers is the capacity that hosts offer to VMs, or nil if they run none.
 }
 
@@ -40,10 +43,10 @@ type World struct {
 type scratch struct {
 	// tallies holds full-size tallies, one set for the daemon and one for the kernel. Hosts store only the slots in
 	// use.
-	tallies [2][maxLevels]control.Tally
-	kernel  control.Kernel
+	tallies [2][maxLevels]rules.Tally
+	kernel  rules.Kernel
 	// before holds the registers of the level that the kernel is serving, from before the change.
-	before [2]control.Register
+	before [2]rules.Register
 }
 
 // host is one simulated computer. A copy shares the targets of its pointers and slices, so these must be replaced
@@ -52,12 +55,12 @@ type host struct {
 	*shape
 	id    int
 	group uint16
-	peer  control.Peer
+	peer  rules.Peer
 
-	record         control.InstanceRecord // record is the founder's record on the host's disk.
+	record         record.InstanceRecord // record is the founder's record on the host's disk.
 	boots          uint32
 	drawn          uint32 // drawn counts the incarnations that the host has drawn.
-	clock          control.Time
+	clock          rules.Time
 	publishedEpoch epoch // publishedEpoch is the epoch that the host published last.
 	cut            bool  // cut is set while the host is cut off from all others.
 	user           vms.User
@@ -66,11 +69,11 @@ type host struct {
 
 	up     bool
 	levels []levelState // levels is indexed by level.
-	held   [control.Places][]*control.Roster
+	held   [rules.Places][]*rules.Roster
 
 	daemon *control.Host
-	wakes  control.Wakes
-	sent   control.Time
+	wakes  rules.Wakes
+	sent   rules.Time
 
 	owner       *World // owner is the world that may modify this host.
 	daemonOwner *World // daemonOwner is the world that may modify the host's daemon.
@@ -87,12 +90,12 @@ func NewGroups(groups, perGroup, founders int) *World {
 }
 
 func newWorld(s *shape, groups, perGroup, founders int) *World {
-	w := &World{shape: s, scratch: new(scratch), rosters: map[uint64]*control.Roster{}}
+	w := &World{shape: s, scratch: new(scratch), rosters: map[uint64]*rules.Roster{}}
 	w.ledger.top = s.top
 	for i := range groups * perGroup {
 		h := &host{shape: s, id: i, group: uint16(i / perGroup), owner: w, daemonOwner: w}
-		h.peer = control.Peer{Name: fmt.Sprintf("n%d", i), RPC: fmt.Sprintf("n%d:1", i)}
-		h.clock = control.Time(time.Hour) * control.Time(i+1)
+		h.peer = rules.Peer{Name: fmt.Sprintf("n%d", i), RPC: fmt.Sprintf("n%d:1", i)}
+		h.clock = rules.Time(time.Hour) * rules.Time(i+1)
 		h.clearMemory()
 		w.hosts = append(w.hosts, h)
 	}
@@ -158,14 +161,14 @@ func (w *World) tracef(h *host, format string, args ...any) {
 
 func (h *host) draw() uint64 {
 	h.drawn++
-	return control.IncarnationOf(h.boots, uint32(h.id+1)<<16|h.drawn)
+	return rules.IncarnationOf(h.boots, uint32(h.id+1)<<16|h.drawn)
 }
 
 // clearMemory discards the state that a host loses with its power.
 func (h *host) clearMemory() {
-	h.levels, h.held = make([]levelState, h.top+1), [control.Places][]*control.Roster{}
+	h.levels, h.held = make([]levelState, h.top+1), [rules.Places][]*rules.Roster{}
 	for level := range h.levels {
-		actor{host: h}.Route(uint8(level), &control.Roster{})
+		actor{host: h}.Route(uint8(level), &rules.Roster{})
 	}
 }
 
@@ -181,7 +184,7 @@ func (w *World) boot(h *host) {
 
 func (w *World) crash(h *host) {
 	h.clearMemory()
-	h.up, h.daemon, h.wakes, h.sent, h.runs = false, nil, control.Wakes{}, 0, nil
+	h.up, h.daemon, h.wakes, h.sent, h.runs = false, nil, rules.Wakes{}, 0, nil
 	h.migration.pending, h.migration.stopped = 0, 0
 	h.migration.handover = handover{enabled: h.migration.handover.enabled}
 	if h.top > 0 { // The next view that the host publishes belongs to a new incarnation.
@@ -191,8 +194,8 @@ func (w *World) crash(h *host) {
 
 // start starts a daemon, which adopts the registers that its predecessor left.
 func (w *World) start(h *host) {
-	c := control.HostConfig{Top: w.top, Held: h.held}
-	c.Config = control.Config{
+	c := protocol.HostConfig{Top: w.top, Held: h.held}
+	c.Config = protocol.Config{
 		Cluster: "explore", ClusterID: cluster, Self: h.peer, Group: h.group, Interval: interval, Rounds: w.rounds,
 		FoundWait: foundWait, AgentGrace: forever, Founders: w.founders, Record: h.record, VirtualHosts: w.offers,
 	}
@@ -212,26 +215,26 @@ func (w *World) start(h *host) {
 	h.daemon, h.daemonOwner = control.NewHost(c), w
 	h.user.AbandonCommand()
 	h.updatePending(true)
-	h.sent, h.wakes = 0, control.Wakes{}
-	w.step(h, control.HostInput{})
+	h.sent, h.wakes = 0, rules.Wakes{}
+	w.step(h, protocol.HostInput{})
 }
 
 // kernelEpoch returns the highest epoch that the host's kernel knows. A new daemon inherits only that, so it forgets an
 // epoch that arrived by message ahead of the heartbeats.
 func (h *host) kernelEpoch() uint64 {
-	return max(h.reg(0).Epoch, h.reg(control.LeaderAt(h.top)).Committed.Seq, h.reg(control.SeatAt(h.top)).Committed.Seq)
+	return max(h.reg(0).Epoch, h.reg(rules.LeaderAt(h.top)).Committed.Seq, h.reg(rules.SeatAt(h.top)).Committed.Seq)
 }
 
 // step runs one step of a daemon and executes its output immediately.
-func (w *World) step(h *host, in control.HostInput) {
+func (w *World) step(h *host, in protocol.HostInput) {
 	if h.daemonOwner != w {
 		h.daemon, h.daemonOwner = w.daemons.Copy(h.daemon), w
 	}
-	var regs [control.Places]control.Register
-	var tallies [control.Levels]*control.Tally
+	var regs [rules.Places]rules.Register
+	var tallies [rules.Levels]*rules.Tally
 	for p := range h.numRegisters() {
 		r := h.reg(p)
-		r.AgentAt, r.Health = h.clock, control.DaemonHealth(h.daemon.Health(), 0)
+		r.AgentAt, r.Health = h.clock, rules.DaemonHealth(h.daemon.Health(), 0)
 		regs[p] = *r
 	}
 	for level := range h.levels {
@@ -242,7 +245,7 @@ func (w *World) step(h *host, in control.HostInput) {
 	_ = control.Carry(&out, world.Driver{Host: actor{w, h}}) // world.Driver never fails.
 }
 
-func (a actor) Write(r *control.InstanceRecord) { a.record = *r }
+func (a actor) Write(r *record.InstanceRecord) { a.record = *r }
 
 // ProbeTCP records a TCP probe for a stall walk to answer. In other walks and in searches no host answers.
 func (a actor) ProbeTCP(rpc string) {
@@ -251,7 +254,7 @@ func (a actor) ProbeTCP(rpc string) {
 	}
 }
 
-func (a actor) ObserveOutput(out *control.HostOutput) {
+func (a actor) ObserveOutput(out *protocol.HostOutput) {
 	w, h := a.w, a.host
 	if out.Group != nil && w.top > 0 {
 		w.observe(groupViewOf(h, out.Group))
@@ -267,7 +270,7 @@ func (a actor) ObserveOutput(out *control.HostOutput) {
 		if w.trace != nil {
 			w.tracef(h, "  %s level %d, %d to %d, joined %v, removed %v: %s", e.Kind, e.Level, e.From, e.To, e.Joined, e.Removed, e.Why)
 		}
-		if e.Kind == control.EventMismatch || e.Kind == control.EventBug {
+		if e.Kind == protocol.EventMismatch || e.Kind == protocol.EventBug {
 			w.observe(violationOf(h, "G1", "n%d: %s", h.id, e.Why))
 		}
 	}
@@ -282,35 +285,35 @@ const slotsKept = 12
 
 // levelState is a host's compact kernel state for one level.
 type levelState struct {
-	regs    [2]control.Register // regs is indexed by Place.Seat.
-	asking  control.Asking
-	heard   [slotsKept]control.Heard
-	members [slotsKept]control.Member
+	regs    [2]rules.Register // regs is indexed by Place.Seat.
+	asking  rules.Asking
+	heard   [slotsKept]rules.Heard
+	members [slotsKept]rules.Member
 	routes  [slotsKept]int8 // routes holds the index of the host in each slot, or -1 if the slot is empty.
 }
 
 // slotAt returns the slot that is stored at index i of a levelState.
 func slotAt(level uint8, i int) uint16 {
 	if level > 0 && i >= 4 {
-		return control.FirstSeat + uint16(i-4)
+		return rules.FirstSeat + uint16(i-4)
 	}
 	return uint16(i)
 }
 
 // index returns the index at which a levelState stores a slot.
 func index(slot uint16) int {
-	if slot >= control.FirstSeat {
-		return int(slot-control.FirstSeat) + 4
+	if slot >= rules.FirstSeat {
+		return int(slot-rules.FirstSeat) + 4
 	}
 	return int(slot)
 }
 
 // numRegisters returns the number of registers that a host can use.
-func (s *shape) numRegisters() control.Place          { return control.SeatAt(s.top) + 1 }
-func (h *host) reg(p control.Place) *control.Register { return &h.levels[p.Level()].regs[p.Seat()] }
+func (s *shape) numRegisters() rules.Place        { return rules.SeatAt(s.top) + 1 }
+func (h *host) reg(p rules.Place) *rules.Register { return &h.levels[p.Level()].regs[p.Seat()] }
 
 // tally expands the host's compact state into t, which has the layout that daemons and kernels expect.
-func (h *host) tally(level uint8, t *control.Tally) *control.Tally {
+func (h *host) tally(level uint8, t *rules.Tally) *rules.Tally {
 	kept := &h.levels[level]
 	t.Asking = kept.asking
 	for i := range h.usedSlots {
@@ -328,12 +331,12 @@ type actor struct {
 
 var _ world.Host = actor{}
 
-func (a actor) Clock() control.Time                 { return a.clock }
-func (a actor) NewIncarnation(control.Place) uint64 { return a.draw() }
-func (a actor) Wake()                               {} // Daemons step only when the explorer schedules them.
+func (a actor) Clock() rules.Time                 { return a.clock }
+func (a actor) NewIncarnation(rules.Place) uint64 { return a.draw() }
+func (a actor) Wake()                             {} // Daemons step only when the explorer schedules them.
 
 // Kernel expands the host's compact state into the scratch kernel. Served stores the result.
-func (a actor) Kernel(level uint8) *control.Kernel {
+func (a actor) Kernel(level uint8) *rules.Kernel {
 	s := a.w.scratch
 	for p := range a.numRegisters() {
 		s.kernel.Registers[p] = a.reg(p)
@@ -346,20 +349,20 @@ func (a actor) Kernel(level uint8) *control.Kernel {
 func (a actor) Served(level uint8, _ bool) {
 	s := a.w.scratch
 	a.store(level, &s.kernel)
-	for p := control.LeaderAt(level); p <= control.SeatAt(level); p++ {
+	for p := rules.LeaderAt(level); p <= rules.SeatAt(level); p++ {
 		if before := &s.before[p.Seat()]; a.reg(p).Incarnation == before.Incarnation { // Otherwise the register was vacated.
 			a.w.checkRegister(a.host, p, before)
 		}
 	}
 }
 
-func (a actor) ObserveRequest(o *control.Outgoing) {
-	if o.Frame.Kind != control.KindBeat {
+func (a actor) ObserveRequest(o *rules.Outgoing) {
+	if o.Frame.Kind != rules.KindBeat {
 		a.sent = a.clock
 	}
 }
 
-func (a actor) SendFrame(f control.Frame, to control.Bitmap) {
+func (a actor) SendFrame(f rules.Frame, to rules.Bitmap) {
 	for s := range to.All() {
 		if at := a.levels[f.Level].routes[index(s)]; at >= 0 {
 			f.To = f.For(s)
@@ -374,12 +377,12 @@ func (a actor) Beat(level uint8) {
 	}
 }
 
-func (a actor) KeepRosters(r control.PlaceRosters) {
+func (a actor) KeepRosters(r protocol.PlaceRosters) {
 	a.held[r.Place] = slices.Clone(r.Rosters)
 	a.w.rosters[r.Rosters[0].Version()] = r.Rosters[0]
 }
 
-func (a actor) Route(level uint8, r *control.Roster) {
+func (a actor) Route(level uint8, r *rules.Roster) {
 	routes := &a.levels[level].routes
 	for i := range routes {
 		routes[i] = -1
@@ -390,7 +393,7 @@ func (a actor) Route(level uint8, r *control.Roster) {
 }
 
 // store copies the state of a kernel back into the host's compact state.
-func (h *host) store(level uint8, k *control.Kernel) {
+func (h *host) store(level uint8, k *rules.Kernel) {
 	kept, t := &h.levels[level], k.Tallies[level]
 	kept.asking = t.Asking
 	for i := range h.usedSlots {
@@ -404,8 +407,8 @@ func (h *host) store(level uint8, k *control.Kernel) {
 // packet is a frame or a message in transit. Clones of a world share it.
 type packet struct {
 	from, to int
-	frame    *control.Frame
-	message  *control.Message
+	frame    *rules.Frame
+	message  *protocol.Message
 }
 
 // Kind returns the kind of event that delivers the packet.
@@ -417,23 +420,25 @@ func (p packet) Kind() Kind {
 }
 
 // isMessage reports whether the packet is a message of the given kind.
-func (p packet) isMessage(k control.MessageKind) bool { return p.message != nil && p.message.Kind == k }
+func (p packet) isMessage(k protocol.MessageKind) bool {
+	return p.message != nil && p.message.Kind == k
+}
 
 // Accepts reports whether the host can receive a packet. A frame needs a register that is in use, and a message needs a
 // running daemon.
 func (h *host) Accepts(p packet) bool {
-	return p.frame != nil && h.up && h.reg(control.PlaceOf(p.frame.Level, p.frame.To)).State != control.RegisterVacant ||
+	return p.frame != nil && h.up && h.reg(rules.PlaceOf(p.frame.Level, p.frame.To)).State != rules.RegisterVacant ||
 		p.message != nil && h.daemon != nil
 }
 
-func (w *World) send(h *host, to int, f control.Frame) {
-	if h.cut || w.eager && f.Kind == control.KindProbe {
+func (w *World) send(h *host, to int, f rules.Frame) {
+	if h.cut || w.eager && f.Kind == rules.KindProbe {
 		return
 	}
 	w.packets = append(w.packets, packet{from: h.id, to: to, frame: &f})
 }
 
-func (a actor) SendMessage(l *control.Envelope) {
+func (a actor) SendMessage(l *protocol.Envelope) {
 	w, h, m := a.w, a.host, l.Message
 	if err := m.Validate(); err != nil {
 		w.observe(violationOf(h, "contract", "n%d sends an invalid message: %v", h.id, err))
@@ -461,8 +466,8 @@ func (h *host) due() bool {
 }
 
 // nextHeartbeat returns the time at which the host's next heartbeat is due.
-func (h *host) nextHeartbeat() control.Time {
-	at := control.MaxTime
+func (h *host) nextHeartbeat() rules.Time {
+	at := rules.MaxTime
 	for level := range h.levels {
 		at = min(at, h.levels[level].asking.Due())
 	}

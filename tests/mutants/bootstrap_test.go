@@ -54,7 +54,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name: "a bootstrap vote hides the previous instance",
-		patches: []patch{{"internal/record/record.go",
+		patches: []patch{{"record/record.go",
 			"	if r.Instance > abandoned && !r.Closed {\n",
 			"	if r.Instance > abandoned && !r.Closed && len(r.Votes) == 0 {\n"}},
 		check: "../control/internal/node TestVotesMustDenyOldViewsAQuorum", breaks: "proposed \"abc\": the votes of ab suffice: true",
@@ -76,7 +76,7 @@ var bootstrapMutants = []mutant{
 		patches: []patch{
 			closedForAll,
 			{"internal/member/record.go", "Instance: o.Instance, Tried: o.Instance,", "Instance: o.Instance, Closed: o.Closed, Tried: o.Instance,"},
-			{"internal/record/record.go", "return l.Before(Current(r)) ||", "return l.Before(Current(r)) || l.Instance == r.Instance && r.Closed ||"},
+			{"record/record.go", "return l.Before(Current(r)) ||", "return l.Before(Current(r)) || l.Instance == r.Instance && r.Closed ||"},
 		},
 		check: "sim TestShutdownOfRemovedFounderIsIgnored", breaks: "timed out waiting until the second founder has rejoined",
 	},
@@ -126,7 +126,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a founder's record goes backward",
-		patches: []patch{{"internal/record/record.go", "\t\tif compareViews(o, r) > 0 {", "\t\tif compareViews(o, r) != 0 {"}},
+		patches: []patch{{"record/record.go", "\t\tif compareViews(o, r) > 0 {", "\t\tif compareViews(o, r) != 0 {"}},
 		check:   "../control/internal/member TestRecordIgnoresOlderViews", breaks: "after view 4 followed view 5, the record has view 4",
 	},
 	{
@@ -219,13 +219,13 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "a later epoch of the same voters reopens a closed instance",
-		patches: []patch{{"internal/record/record.go", "b.Epoch <= a.ClosedAt", "false"}},
+		patches: []patch{{"record/record.go", "b.Epoch <= a.ClosedAt", "false"}},
 		check:   "sim TestShutdownIsRememberedAfterFounderLeft", breaks: "no view",
 	},
 	{
 		name:    "a shutdown closes a view that returned to the same voters after it",
-		patches: []patch{{"internal/record/record.go", " && b.Epoch <= a.ClosedAt", ""}},
-		check:   "../control/internal/record TestShutdownAppliesOnlyToViewsBeforeIt", breaks: "the same voters after the shutdown",
+		patches: []patch{{"record/record.go", " && b.Epoch <= a.ClosedAt", ""}},
+		check:   "../control/record TestShutdownAppliesOnlyToViewsBeforeIt", breaks: "the same voters after the shutdown",
 	},
 	{
 		name:    "a restarted daemon leaves the heartbeats of an undecided first view running",
@@ -321,4 +321,4 @@ var bootstrapMutants = []mutant{
 }
 
 // closedForAll lets a shutdown by one founder close the instance for members that continued without it.
-var closedForAll = patch{"internal/record/record.go", "sameVoters && b.Epoch <= a.ClosedAt", "sameVoters || true"}
+var closedForAll = patch{"record/record.go", "sameVoters && b.Epoch <= a.ClosedAt", "sameVoters || true"}

@@ -5,7 +5,7 @@ package mutants
 var founderMutants = []mutant{
 	{
 		name:    "a new founder overlooks the second change in a root's term",
-		patches: []patch{{"internal/record/founders.go", "l.Promised.compare(l.Version) > 0", "l.Promised.Ballot > l.Version.Ballot"}},
+		patches: []patch{{"record/founders.go", "l.Promised.compare(l.Version) > 0", "l.Promised.Ballot > l.Version.Ballot"}},
 		check:   "sim TestRecoveryAfterASecondChangeOfFoundersIsUndone", breaks: "do not agree",
 	},
 	{
@@ -46,7 +46,7 @@ var founderMutants = []mutant{
 	},
 	{
 		name:    "the new founders count alone at once",
-		patches: []patch{{"internal/record/founders.go", "Quorums{l.Names, l.Next}, func", "Quorums{l.Next}, func"}},
+		patches: []patch{{"record/founders.go", "Quorums{l.Names, l.Next}, func", "Quorums{l.Next}, func"}},
 		check:   "founders", breaks: "G1", from: "250", seeds: "1000",
 	},
 	{
@@ -59,12 +59,12 @@ var founderMutants = []mutant{
 	},
 	{
 		name:    "numbers of different identities are compared",
-		patches: []patch{{"internal/record/identity.go", "return min(i, o) != 0 && i != o", "return false"}},
+		patches: []patch{{"record/identity.go", "return min(i, o) != 0 && i != o", "return false"}},
 		check:   "records", breaks: "liveness", seeds: "400",
 	},
 	{
 		name:    "a copied record is trusted",
-		patches: []patch{{"internal/record/record.go", "return r.Instance == 0 || r.Owner.Copied", "return r.Instance == 0"}},
+		patches: []patch{{"record/record.go", "return r.Instance == 0 || r.Owner.Copied", "return r.Instance == 0"}},
 		check:   "records", breaks: "G1", seeds: "400",
 	},
 	{
@@ -94,18 +94,18 @@ var founderMutants = []mutant{
 	},
 	{
 		name:    "a renamed founder does not count",
-		patches: []patch{{"internal/record/founders.go", "return h.Former", "return h.Name"}},
+		patches: []patch{{"record/founders.go", "return h.Former", "return h.Name"}},
 		check:   "sim TestRenamedFoundersKeepTheirCluster", breaks: "do not agree",
 	},
 	{
 		name:    "an earlier root finishes its change of the founders",
-		patches: []patch{{"internal/record/founders.go", "case l.Promised != term || ", "case "}},
-		check:   "../control/internal/record TestCompetingRootsAgreeOnFounders", breaks: "have replaced the first founders",
+		patches: []patch{{"record/founders.go", "case l.Promised != term || ", "case "}},
+		check:   "../control/record TestCompetingRootsAgreeOnFounders", breaks: "have replaced the first founders",
 	},
 	{
 		name:    "a root finishes an inherited change without proposing it again",
-		patches: []patch{{"internal/record/founders.go", "case isOwn:", "case isOwn || true:"}},
-		check:   "../control/internal/record TestInheritedChangeIsProposedAgain", breaks: "the inherited change",
+		patches: []patch{{"record/founders.go", "case isOwn:", "case isOwn || true:"}},
+		check:   "../control/record TestInheritedChangeIsProposedAgain", breaks: "the inherited change",
 	},
 	{
 		name:    "a new founder does not ask the voters of a closed instance",

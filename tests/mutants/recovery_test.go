@@ -140,7 +140,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name: "a new generation starts although a quorum of the anchor may still run",
-		patches: []patch{{"internal/record/record.go",
+		patches: []patch{{"record/record.go",
 			"if candidate.Voters = r.Anchor; len(r.Anchor) > 0 {",
 			"if candidate.Voters = r.Anchor; false {"}},
 		check:  "../control/internal/node TestVotesMustDenyOldViewsAQuorum",
@@ -228,7 +228,7 @@ var recoveryMutants = []mutant{
 	{
 		name:    "a restart assigns generations that a group has already used",
 		patches: []patch{ignoresReservedRanges},
-		check:   "../control/internal/record TestNextGenerationSkipsEveryKnownNumber", breaks: "want 8",
+		check:   "../control/record TestNextGenerationSkipsEveryKnownNumber", breaks: "want 8",
 	},
 	{
 		name:    "a group is formed twice in one generation after random power failures",
@@ -248,7 +248,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a register of an ended instance stays if no register of the next one is left",
-		patches: []patch{{"internal/record/record.go", "return max(s.Register, s.Record.Instance)", "return s.Register"}},
+		patches: []patch{{"record/record.go", "return max(s.Register, s.Record.Instance)", "return s.Register"}},
 		check:   "../control/internal/node TestRecordOfLaterInstanceEndsRegister", breaks: "keeps its register",
 	},
 	{
@@ -268,7 +268,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a vote stops binding when its generation has begun",
-		patches: []patch{{"internal/record/record.go", "return l.Before(Current(r)) ||", "return l.Instance < r.Instance ||"}},
+		patches: []patch{{"record/record.go", "return l.Before(Current(r)) ||", "return l.Instance < r.Instance ||"}},
 		check:   "sim TestVoteBindsAfterItsGenerationHasBegun", breaks: "G3",
 	},
 	{
@@ -298,7 +298,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name: "an attempt at a later instance makes an old answer withdraw a restart",
-		patches: []patch{{"internal/record/record.go",
+		patches: []patch{{"record/record.go",
 			"return !NewLifetime(r.Instance, r.TriedGeneration).Before(l)",
 			"return !NewLifetime(r.Tried, r.TriedGeneration).Before(l)"}},
 		check: "sim TestDelayedStateWithdrawsNoLaterVote", breaks: "G3",
@@ -315,7 +315,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a restart keeps a leader that a view with the same number has removed",
-		patches: []patch{{"internal/record/record.go", "r.Epoch >= max(seq, 1) &&", "r.Epoch > seq &&"}},
+		patches: []patch{{"record/record.go", "r.Epoch >= max(seq, 1) &&", "r.Epoch > seq &&"}},
 		check:   "sim TestRestartReadmitsNoRemovedLeader", breaks: "G4",
 	},
 	{
@@ -367,8 +367,8 @@ var recoveryMutants = []mutant{
 	},
 }
 
-var ignoresReservedRanges = patch{"internal/record/numbers.go", "if r.Reserved.Instance == r.Instance {", "if false {"}
+var ignoresReservedRanges = patch{"record/numbers.go", "if r.Reserved.Instance == r.Instance {", "if false {"}
 
-var reusesFirstEpoch = patch{"internal/record/numbers.go",
+var reusesFirstEpoch = patch{"record/numbers.go",
 	"uint64(generation-1)*EpochsPerGeneration",
 	"uint64(min(generation-1, 1))*EpochsPerGeneration"}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 	"rollcall/view"
 )
@@ -12,10 +12,10 @@ import (
 // BenchmarkContent measures packCPU and applyCPU on the whole view of the largest cluster.
 func BenchmarkContent(b *testing.B) {
 	var groups []*view.Group
-	for g := range uint16(control.PerBranch) {
+	for g := range uint16(rules.PerBranch) {
 		v := &view.View{Cluster: cluster, Instance: 1, Group: g, Generation: 1, Epoch: 1}
-		for s := range uint16(control.Slots) {
-			id := int(g)*control.Slots + int(s)
+		for s := range uint16(rules.Slots) {
+			id := int(g)*rules.Slots + int(s)
 			v.Members = append(v.Members, view.Identity{Name: fmt.Sprintf("n%07d", id), Group: g, Slot: s, Incarnation: uint64(id + 1)})
 		}
 		groups = append(groups, view.Leaf(v))

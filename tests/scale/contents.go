@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/virtual"
 	"rollcall/view"
 )
@@ -14,13 +15,13 @@ import (
 // thousands of hosts fit into one process. The body of a message holds only the number of a delta, and size returns the
 // length of the real encoding.
 type contents struct {
-	deltas  map[uint32]packed                  // the deltas by number
-	next    uint32                             // the number of the next delta
-	packs   map[[2]*view.Group]uint32          // the number of the delta between two group states
-	results map[*view.Delta]*view.Group        // the group state to which each delta leads
-	changes map[[2]*view.Group]control.Changes // the changes between two group states
-	views   map[uint64]*view.View              // the views by hash
-	largest int                                // the size in bytes of the largest encoded delta
+	deltas  map[uint32]packed                   // the deltas by number
+	next    uint32                              // the number of the next delta
+	packs   map[[2]*view.Group]uint32           // the number of the delta between two group states
+	results map[*view.Delta]*view.Group         // the group state to which each delta leads
+	changes map[[2]*view.Group]protocol.Changes // the changes between two group states
+	views   map[uint64]*view.View               // the views by hash
+	largest int                                 // the size in bytes of the largest encoded delta
 
 	tables map[uint64]*virtual.Table // tables holds the tables of virtual clusters by hash.
 	runs   map[placementKey]*virtual.Table
@@ -50,7 +51,7 @@ func (c *contents) forget() {
 	c.deltas = map[uint32]packed{}
 	c.packs = map[[2]*view.Group]uint32{}
 	c.results = map[*view.Delta]*view.Group{}
-	c.changes = map[[2]*view.Group]control.Changes{}
+	c.changes = map[[2]*view.Group]protocol.Changes{}
 	c.views = map[uint64]*view.View{}
 	c.tables, c.runs = map[uint64]*virtual.Table{}, map[placementKey]*virtual.Table{}
 }
@@ -65,7 +66,7 @@ func (c *contents) keep(d *view.Delta, g *view.Group, size int) uint32 {
 	return i
 }
 
-// Pack implements control.Contents.
+// Pack implements protocol.Contents.
 func (c *contents) Pack(cluster string, instance uint32, base, g *view.Group) ([]byte, error) {
 	k := [2]*view.Group{base, g}
 	i, ok := c.packs[k]
@@ -75,7 +76,7 @@ func (c *contents) Pack(cluster string, instance uint32, base, g *view.Group) ([
 		if err != nil {
 			return nil, err
 		}
-		if len(body) > control.PartMax*control.PartsMax {
+		if len(body) > protocol.PartMax*protocol.PartsMax {
 			return nil, fmt.Errorf("the group state is too large: %d bytes", len(body))
 		}
 		i = c.keep(d, g, len(body))
@@ -88,7 +89,7 @@ func (c *contents) Pack(cluster string, instance uint32, base, g *view.Group) ([
 // size returns the length of the encoding that a body stands for.
 func (c *contents) size(body []byte) int { return c.deltas[binary.BigEndian.Uint32(body)].size }
 
-// Unpack implements control.Contents.
+// Unpack implements protocol.Contents.
 func (c *contents) Unpack(body []byte) (*view.Delta, error) {
 	d, ok := c.deltas[binary.BigEndian.Uint32(body)]
 	if !ok {
@@ -97,7 +98,7 @@ func (c *contents) Unpack(body []byte) (*view.Delta, error) {
 	return d.Delta, nil
 }
 
-// Apply implements control.Contents. It looks up the result instead of computing it.
+// Apply implements protocol.Contents. It looks up the result instead of computing it.
 func (c *contents) Apply(d *view.Delta, base *view.Group) (*view.Group, error) {
 	if g := c.results[d]; g != nil && (d.Base == 0 || base != nil && base.Digest == d.Base && base.Level == d.Level && base.Number == d.Number) {
 		return g, nil
@@ -105,11 +106,11 @@ func (c *contents) Apply(d *view.Delta, base *view.Group) (*view.Group, error) {
 	return d.Apply(base) // The base does not match, so this returns the error.
 }
 
-// Changes implements control.Contents. It reports no changes for a host's first view, because no measurement needs
+// Changes implements protocol.Contents. It reports no changes for a host's first view, because no measurement needs
 // them.
-func (c *contents) Changes(from, to *view.Group) control.Changes {
+func (c *contents) Changes(from, to *view.Group) protocol.Changes {
 	if from == nil {
-		return control.Changes{}
+		return protocol.Changes{}
 	}
 	k := [2]*view.Group{from, to}
 	o, ok := c.changes[k]
@@ -120,7 +121,7 @@ func (c *contents) Changes(from, to *view.Group) control.Changes {
 	return o
 }
 
-// Share implements control.Contents. It identifies views by their hash and leader.
+// Share implements protocol.Contents. It identifies views by their hash and leader.
 func (c *contents) Share(v *view.View) *view.View {
 	h := v.Hash()
 	if o := c.views[h]; o != nil && o.Leader == v.Leader {
@@ -130,7 +131,7 @@ func (c *contents) Share(v *view.View) *view.View {
 	return v
 }
 
-// Table implements control.Tables.
+// Table implements protocol.Tables.
 func (c *contents) Table(b []byte) (*virtual.Table, error) {
 	hash := virtual.HashOf(b)
 	if t := c.tables[hash]; t != nil {
@@ -141,7 +142,7 @@ func (c *contents) Table(b []byte) (*virtual.Table, error) {
 	return t, err
 }
 
-// Runs implements control.Tables.
+// Runs implements protocol.Tables.
 func (c *contents) Runs(t *virtual.Table, g *view.Group) *virtual.Table {
 	k := placementKey{t, g}
 	if c.runs[k] == nil {

@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 )
 
@@ -125,7 +126,7 @@ func (h *host) setLoss(in, out float32) {
 func (w *World) readmit(affected []*host) {
 	for _, h := range affected {
 		for i := range h.group.hosts {
-			if o := &h.group.hosts[i]; !o.affected && o.up && o.reg.State == control.RegisterMember {
+			if o := &h.group.hosts[i]; !o.affected && o.up && o.reg.State == rules.RegisterMember {
 				o.readmits = append(o.readmits, h.peer.Name)
 				o.stepSoon()
 				break
@@ -161,7 +162,7 @@ func (m *machines) forget() {
 }
 
 // observe records the VM placement and the command outcomes in a daemon's output.
-func (m *machines) observe(h *host, out *control.HostOutput) {
+func (m *machines) observe(h *host, out *protocol.HostOutput) {
 	for _, o := range out.Outcomes {
 		if o.Why != "" {
 			m.w.fail("the command for the VMs failed: %s", o.Why)
@@ -190,7 +191,7 @@ func (m *machines) observe(h *host, out *control.HostOutput) {
 // CreateVMs creates the VMs and waits until all hosts know their placement.
 func (w *World) CreateVMs() {
 	h := w.root()
-	h.vmCommand = &control.VirtualOrder{ID: 1, Order: &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
+	h.vmCommand = &protocol.VirtualOrder{ID: 1, Order: &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
 		Name: "mpi", Count: w.VMsPerHost * len(w.hosts), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30, MaxPerHost: 2 * w.VMsPerHost,
 	}}}
 	h.stepSoon()

@@ -3,7 +3,7 @@ package scale
 import (
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // group holds the nodes of one group of level 0.
@@ -53,7 +53,7 @@ func (g *group) tryIdle(leader *host) bool {
 	if g.w.EveryHeartbeat || g.idle || g.w.Now-g.changed < idleAfter*g.w.Interval || t.Beating == 0 || t.Ordered != 0 || t.DueAt != leader.Clock() {
 		return false
 	}
-	if t.Committed != t.Seq || t.Round <= t.Tell || t.Preparing != 0 || t.Upper == 0 || t.Suspects.Or(t.Fallen).Or(t.Withheld) != (control.Bitmap{}) {
+	if t.Committed != t.Seq || t.Round <= t.Tell || t.Preparing != 0 || t.Upper == 0 || t.Suspects.Or(t.Fallen).Or(t.Withheld) != (rules.Bitmap{}) {
 		return false
 	}
 	if g.number != leader.group.number {
@@ -70,18 +70,18 @@ func (g *group) tryIdle(leader *host) bool {
 }
 
 // isSteadyFollower reports whether a member is up to date and does nothing but answer heartbeats.
-func (g *group) isSteadyFollower(h *host, slot uint16, t *control.Tally) bool {
+func (g *group) isSteadyFollower(h *host, slot uint16, t *rules.Tally) bool {
 	if h == nil || h.group != g || !h.up || h.lossIn+h.lossOut > 0 || h.lead != nil && h.lead.tallies[0] != nil {
 		return false
 	}
 	r, heard := &h.reg, &t.Heard[slot]
-	return r.State == control.RegisterMember && r.Slot == slot && r.Promised == t.Ballot && r.BeatBallot == t.Ballot && r.BeatRound == t.Round &&
+	return r.State == rules.RegisterMember && r.Slot == slot && r.Promised == t.Ballot && r.BeatBallot == t.Ballot && r.BeatRound == t.Round &&
 		r.Accepted.Ballot == t.Ballot && r.Accepted.Seq == t.Seq && r.Committed.Seq == t.Seq && heard.Round == t.Round && heard.InTime&3 == 3
 }
 
 // catchUp applies the skipped heartbeats of an idle group to one host.
 func (g *group) catchUp(h *host) {
-	if !g.idle || !h.up || h.reg.State != control.RegisterMember {
+	if !g.idle || !h.up || h.reg.State != rules.RegisterMember {
 		return
 	}
 	n, at := g.skippedBeats()
@@ -94,12 +94,12 @@ func (g *group) catchUp(h *host) {
 		arrived = at
 		g.catchUpTally(n, at)
 	}
-	then := func(d time.Duration) control.Time { return control.Time(d) + 3600*second }
+	then := func(d time.Duration) rules.Time { return rules.Time(d) + 3600*second }
 	r.SilenceUS = uint32(g.w.Interval / time.Microsecond)
 	r.BeatRound, r.BeatAt, r.AgentAt = g.round+n, then(arrived), then(at)
 	r.Heard = t.New
-	r.Echoed = [2]control.Echoed{{Round: r.BeatRound, At: r.BeatAt}, {Round: r.BeatRound - 1, At: r.BeatAt - control.Time(g.w.Interval)}}
-	r.LeaseUntil = r.Echoed[1].At + control.Time(r.LeaseUS)*1000
+	r.Echoed = [2]rules.Echoed{{Round: r.BeatRound, At: r.BeatAt}, {Round: r.BeatRound - 1, At: r.BeatAt - rules.Time(g.w.Interval)}}
+	r.LeaseUntil = r.Echoed[1].At + rules.Time(r.LeaseUS)*1000
 	upper := g.leader.at(2)
 	epoch, digest := upper.Epoch, upper.EpochDigest
 	if g.epochAt > at {
@@ -109,10 +109,10 @@ func (g *group) catchUp(h *host) {
 		return
 	}
 	r.Epoch, r.EpochDigest = epoch, digest
-	if left := upper.RemainingUS(then(at)); left == control.NoUpper {
-		r.UpperUntil = control.MaxTime
+	if left := upper.RemainingUS(then(at)); left == rules.NoUpper {
+		r.UpperUntil = rules.MaxTime
 	} else {
-		r.UpperUntil = r.Echoed[1].At + control.Time(left)*1000
+		r.UpperUntil = r.Echoed[1].At + rules.Time(left)*1000
 	}
 }
 
@@ -120,7 +120,7 @@ func (g *group) catchUp(h *host) {
 func (g *group) catchUpTally(n uint64, at time.Duration) {
 	t := g.leader.lead.tallies[0]
 	more := g.round + n - t.Round
-	last := control.Time(at) + 3600*second
+	last := rules.Time(at) + 3600*second
 	fill := func(history uint64) uint64 {
 		if more > 63 {
 			return ^uint64(0)
@@ -130,7 +130,7 @@ func (g *group) catchUpTally(n uint64, at time.Duration) {
 	t.Round += more
 	t.DueAt, t.Counted, t.CountedAt, t.QuorumAt = last.Add(g.w.Interval), fill(t.Counted), last, t.Round-1
 	for b := range min(more, uint64(len(t.SentAt))) {
-		t.SentAt[(t.Round-b)%uint64(len(t.SentAt))] = last - control.Time(b)*control.Time(g.w.Interval)
+		t.SentAt[(t.Round-b)%uint64(len(t.SentAt))] = last - rules.Time(b)*rules.Time(g.w.Interval)
 	}
 	for s := range t.New.All() {
 		m, h := &t.Members[s], &t.Heard[s]
@@ -153,7 +153,7 @@ func (g *group) noteEpoch(h *host, epoch uint64) {
 // wakeIfIsolated ends the idle state if the leader's lease from above has ended. It must be called before a frame can
 // renew that lease, because catchUp would apply the new lease to heartbeats that were sent without it.
 func (g *group) wakeIfIsolated(h *host) {
-	if g.idle && h == g.leader && !h.at(control.LeaderAt(1)).Valid(h.Clock()) {
+	if g.idle && h == g.leader && !h.at(rules.LeaderAt(1)).Valid(h.Clock()) {
 		g.wake()
 	}
 }

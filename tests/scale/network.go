@@ -4,7 +4,8 @@ import (
 	"encoding/json"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/tests/world"
 )
 
@@ -14,10 +15,10 @@ import (
 type batch struct {
 	from    *host
 	via     *host // via is the host that relays the request and its reply, or nil.
-	frame   control.Frame
-	to      control.Bitmap
-	routes  *[control.Slots]*host
-	replies []control.Frame
+	frame   rules.Frame
+	to      rules.Bitmap
+	routes  *[rules.Slots]*host
+	replies []rules.Frame
 }
 
 // latency returns the one-way transit time of the batch's frames.
@@ -48,14 +49,14 @@ func (w *World) newBatch() *batch {
 func (w *World) freeBatch(b *batch) { w.batches = append(w.batches, b) }
 
 // SendFrame implements world.Host. An indirect request has only one destination, f.To.
-func (h *host) SendFrame(f control.Frame, to control.Bitmap) {
-	if f.Kind == control.KindBeat && f.To == control.ToAll {
+func (h *host) SendFrame(f rules.Frame, to rules.Bitmap) {
+	if f.Kind == rules.KindBeat && f.To == rules.ToAll {
 		to = h.w.beatReceivers
 	}
 	b := h.w.newBatch()
 	b.from, b.frame, b.to, b.routes = h, f, to, h.lead.routes[f.Level]
-	if f.Flags&control.FlagRelay != 0 {
-		b.to = control.Of(f.To)
+	if f.Flags&rules.FlagRelay != 0 {
+		b.to = rules.Of(f.To)
 		if b.via = b.routes[f.Via]; b.via == nil || to.Empty() {
 			h.w.freeBatch(b)
 			return
@@ -71,8 +72,8 @@ func (h *host) scheduleBeat(level uint8) {
 		return
 	}
 	l.beatTokens[level]++
-	if due := l.tallies[level].Due(); due != control.MaxTime && h.up {
-		h.scheduleEvent(h.until(due), eventBeat, control.LeaderAt(level), l.beatTokens[level])
+	if due := l.tallies[level].Due(); due != rules.MaxTime && h.up {
+		h.scheduleEvent(h.until(due), eventBeat, rules.LeaderAt(level), l.beatTokens[level])
 	}
 }
 
@@ -95,7 +96,7 @@ func (w *World) deliverRequests(b *batch) {
 		if !b.arrives(&f, b.from, to) {
 			continue
 		}
-		p := control.PlaceOf(f.Level, slot)
+		p := rules.PlaceOf(f.Level, slot)
 		if p > 0 && to.above == nil {
 			continue
 		}
@@ -127,7 +128,7 @@ func (w *World) deliverRequests(b *batch) {
 }
 
 // arrives meters one frame of the batch, and reports whether it reaches its destination.
-func (b *batch) arrives(f *control.Frame, from, to *host) bool {
+func (b *batch) arrives(f *rules.Frame, from, to *host) bool {
 	if b.via != nil {
 		if !b.from.w.carry(from, b.via) || !b.relayed(f) {
 			return false
@@ -147,13 +148,13 @@ func (w *World) carry(from, to *host) bool {
 
 // relayed reports whether the relaying host forwards a frame. The model never duplicates frames, so it does not keep
 // the relay's history of earlier rounds.
-func (b *batch) relayed(f *control.Frame) bool {
-	w, p := b.from.w, control.PlaceOf(f.Level, f.Via)
+func (b *batch) relayed(f *rules.Frame) bool {
+	w, p := b.from.w, rules.PlaceOf(f.Level, f.Via)
 	if p > 0 && b.via.above == nil {
 		return false
 	}
 	if f.From == b.frame.From {
-		w.relays[f.From] = control.Relay{}
+		w.relays[f.From] = rules.Relay{}
 	}
 	r := b.via.at(p)
 	return r.Passes(f) && r.PassOn(&w.relays, f).PassOn
@@ -173,14 +174,14 @@ func (w *World) deliverReplies(b *batch) {
 }
 
 // beatTimes returns the times at which the registers of a level last accepted a heartbeat.
-func (h *host) beatTimes(level uint8) [2]control.Time {
-	return [2]control.Time{h.at(control.LeaderAt(level)).BeatAt, h.at(control.SeatAt(level)).BeatAt}
+func (h *host) beatTimes(level uint8) [2]rules.Time {
+	return [2]rules.Time{h.at(rules.LeaderAt(level)).BeatAt, h.at(rules.SeatAt(level)).BeatAt}
 }
 
 // watchNewBeats arms the silence timers of the registers that have accepted a heartbeat since before.
-func (h *host) watchNewBeats(level uint8, before [2]control.Time) {
-	for p, after := control.LeaderAt(level), h.beatTimes(level); p <= control.SeatAt(level); p++ {
-		if i := p - control.LeaderAt(level); after[i] != before[i] && after[i] != 0 {
+func (h *host) watchNewBeats(level uint8, before [2]rules.Time) {
+	for p, after := rules.LeaderAt(level), h.beatTimes(level); p <= rules.SeatAt(level); p++ {
+		if i := p - rules.LeaderAt(level); after[i] != before[i] && after[i] != 0 {
 			h.watchLeader(p, h.at(p).SilentAfter())
 		}
 	}
@@ -201,7 +202,7 @@ func (h *host) ProbeTCP(rpc string) {
 }
 
 // newMessage measures a message for the RPC model.
-func (w *World) newMessage(m *control.Message) *message {
+func (w *World) newMessage(m *protocol.Message) *message {
 	sent := &message{Message: *m, size: w.size(m)}
 	switch {
 	case sent.size < largeMessage:
@@ -214,7 +215,7 @@ func (w *World) newMessage(m *control.Message) *message {
 }
 
 // size returns the length of a message as JSON. The sizes of rosters and group states are cached.
-func (w *World) size(m *control.Message) int {
+func (w *World) size(m *protocol.Message) int {
 	bare := *m
 	bare.Roster, bare.Content = nil, nil
 	body, err := json.Marshal(&bare)

@@ -4,7 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file models the sending side of cmd/internal/rpc, and rpc_server.go the receiving side.
@@ -69,9 +70,9 @@ func (c *cpu) run(now, work time.Duration) time.Duration {
 	return c.freeAt - now
 }
 
-// message is a control.Message with its size as JSON.
+// message is a protocol.Message with its size as JSON.
 type message struct {
-	control.Message
+	protocol.Message
 	size int
 	// payload identifies the roster or group state that makes the message large. It is nil for a small message.
 	payload any
@@ -80,9 +81,9 @@ type message struct {
 // isDeferrable reports whether the message has low priority between daemons that do not know each other.
 func (m *message) isDeferrable() bool {
 	if m.Level == 0 {
-		return m.Kind == control.MessageJoin || m.Kind == control.MessageAnswer
+		return m.Kind == protocol.MessageJoin || m.Kind == protocol.MessageAnswer
 	}
-	return m.Kind == control.MessageWant || m.Kind == control.MessageContent
+	return m.Kind == protocol.MessageWant || m.Kind == protocol.MessageContent
 }
 
 // replaces reports whether the message makes an older, queued one obsolete. Small deltas build on each other.
@@ -95,7 +96,7 @@ func (m *message) replaces(o *message) bool {
 	case m.Answer != nil && o.Answer != nil && m.Answer.Status != o.Answer.Status:
 		return false
 	}
-	return m.Kind == control.MessageWant || m.Version == o.Version && m.Holds == o.Holds && m.Name == o.Name && m.Inquiry == o.Inquiry
+	return m.Kind == protocol.MessageWant || m.Version == o.Version && m.Holds == o.Holds && m.Name == o.Name && m.Inquiry == o.Inquiry
 }
 
 // cost scales a CPU time per 1,000 bytes to the message.
@@ -126,7 +127,7 @@ func (e *endpoint) outbox(address string) *outbox {
 }
 
 // SendMessage implements world.Host.
-func (h *host) SendMessage(l *control.Envelope) {
+func (h *host) SendMessage(l *protocol.Envelope) {
 	m := h.w.newMessage(&l.Message)
 	if !h.rpc.answerInline(l.To, m) {
 		h.rpc.outbox(l.To).send(m)
@@ -180,7 +181,7 @@ func (box *outbox) backoff() time.Duration {
 		return 0
 	}
 	limit := backoffMaxOther
-	if m := box.queue[0]; m != nil && m.Kind == control.MessageJoin || box.to != nil && h.hasPriorityFor(box.to) {
+	if m := box.queue[0]; m != nil && m.Kind == protocol.MessageJoin || box.to != nil && h.hasPriorityFor(box.to) {
 		limit = backoffMaxPeer
 	}
 	return box.began + min(backoffMin<<min(box.failures-1, 16), limit) - h.w.Now
@@ -192,7 +193,7 @@ func (e *endpoint) isRunning() bool { return e.host.rpc == e }
 // hasPriorityFor reports whether another host has priority here, as a contact or as a member of a roster.
 func (h *host) hasPriorityFor(other *host) bool {
 	return slices.Contains(h.w.contacts, other.peer.RPC) ||
-		slices.ContainsFunc(h.rosters[:], func(r *control.Roster) bool { return r != nil && r.Named(other.peer.Name) != nil })
+		slices.ContainsFunc(h.rosters[:], func(r *rules.Roster) bool { return r != nil && r.Named(other.peer.Name) != nil })
 }
 
 // keepConnections opens the persistent connections that the daemon asks for, in both directions. Like the real daemon,
@@ -260,7 +261,7 @@ func (c *call) begin() {
 func (c *call) isLowPriorityReply() bool {
 	h, m := c.from.host, c.m
 	return !h.oldRelease && m != nil && m.isDeferrable() &&
-		(m.Kind == control.MessageAnswer || m.Kind == control.MessageContent) && !h.hasPriorityFor(c.to)
+		(m.Kind == protocol.MessageAnswer || m.Kind == protocol.MessageContent) && !h.hasPriorityFor(c.to)
 }
 
 // after continues the call when d has passed. The call times out instead if that is too late or the server crashes.

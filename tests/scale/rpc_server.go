@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // Limits of the server.
@@ -161,7 +161,7 @@ func (e *endpoint) receive(c *call) {
 			c.conn.priority = true
 		}
 		h.w.meter.received(c.from.host, h, m)
-		switch join := m.Kind == control.MessageJoin; {
+		switch join := m.Kind == protocol.MessageJoin; {
 		case join && h.oldRelease: // it ignores the report of the sender's group
 			m.Answer, m.Epoch, m.Version = nil, 0, 0
 		case join && !c.from.host.oldRelease:
@@ -176,7 +176,7 @@ func (e *endpoint) receive(c *call) {
 // answerInline puts the first answer to a join into the response, and reports whether it did.
 func (e *endpoint) answerInline(to string, m *message) bool {
 	c := e.answering
-	if c == nil || c.answer != nil || m.Kind != control.MessageAnswer || to != c.m.From.RPC {
+	if c == nil || c.answer != nil || m.Kind != protocol.MessageAnswer || to != c.m.From.RPC {
 		return false
 	}
 	c.answer = m
@@ -186,7 +186,7 @@ func (e *endpoint) answerInline(to string, m *message) bool {
 
 // delivery is a message that waits for the daemon's loop.
 type delivery struct {
-	m    *control.Message
+	m    *protocol.Message
 	call *call // the call that waits for the answer, or nil
 }
 

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // Shapes lists the clusters of the table. The group sizes are plausible rack sizes for such clusters.
@@ -201,11 +201,11 @@ type Result struct {
 	// Took is the time until every healthy host published a view of exactly the healthy hosts. It is negative on a
 	// timeout.
 	Took     time.Duration
-	Affected int                 // Affected is the number of hosts that the fault affected.
-	Led      [control.Levels]int // Led counts the affected hosts that led a group, by level.
-	Out      int                 // Out counts the affected hosts that are not members at the end.
-	Views    int                 // Views counts the distinct views that any host published.
-	Sizes    int                 // Sizes counts the distinct numbers of members in those views.
+	Affected int               // Affected is the number of hosts that the fault affected.
+	Led      [rules.Levels]int // Led counts the affected hosts that led a group, by level.
+	Out      int               // Out counts the affected hosts that are not members at the end.
+	Views    int               // Views counts the distinct views that any host published.
+	Sizes    int               // Sizes counts the distinct numbers of members in those views.
 	// HealthyRemoved counts the healthy hosts that were missing from one of those views.
 	HealthyRemoved int
 	Window         time.Duration // Window is the time during which All and Largest were counted.
@@ -286,7 +286,7 @@ func (w *World) MeasureIdle() Result { return w.measure("none", 0, 20*time.Secon
 // MeasureFault injects a fault and measures it. The caller must then repair the affected hosts.
 func (w *World) MeasureFault(f *Fault) (r Result, affected []*host) {
 	affected = f.Select(w)
-	var led [control.Levels]int
+	var led [rules.Levels]int
 	for _, h := range affected {
 		h.affected = true
 		for level := range led {
@@ -298,7 +298,7 @@ func (w *World) MeasureFault(f *Fault) (r Result, affected []*host) {
 	r = w.measure(f.Name, 0, f.Lasts, f.Partial, func() { f.Inject(w, affected) })
 	r.Affected, r.Led = len(affected), led
 	for _, h := range affected {
-		if h.reg.State != control.RegisterMember {
+		if h.reg.State != rules.RegisterMember {
 			r.Out++
 		}
 	}

@@ -4,7 +4,8 @@ import (
 	"encoding/json"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/dataplane/wire"
 	"rollcall/view"
 )
@@ -168,9 +169,9 @@ func (wt *watch) largestAgreement() (n int) {
 	return n
 }
 
-func (h *host) observeEvent(e *control.Event) {
+func (h *host) observeEvent(e *protocol.Event) {
 	h.w.events[e.Kind]++
-	if e.Kind == control.EventMismatch || e.Kind == control.EventBug {
+	if e.Kind == protocol.EventMismatch || e.Kind == protocol.EventBug {
 		h.w.fail("%s: %s", h.peer.Name, e.Why)
 	}
 }
@@ -187,7 +188,7 @@ type meter struct {
 	frameCount, messageCount, messageBytes uint64
 
 	steps   uint64
-	rosters map[*control.Roster]int // rosters caches the encoded size of each roster.
+	rosters map[*rules.Roster]int // rosters caches the encoded size of each roster.
 
 	large int // large counts the messages with a large roster or group state.
 	// connections is the largest number of inbound connections that one daemon has held.
@@ -200,7 +201,7 @@ type meter struct {
 // start sets all counts to zero.
 func (m *meter) start() {
 	*m = meter{}
-	m.rosters = map[*control.Roster]int{}
+	m.rosters = map[*rules.Roster]int{}
 	m.outsiders = map[*host]bool{}
 }
 
@@ -216,7 +217,7 @@ func (m *meter) frames(from, to *host, n uint64) {
 
 // received counts the requests that founders and the root get from other groups.
 func (m *meter) received(from, to *host, sent *message) {
-	request := sent.Kind == control.MessageWant || sent.Level == 0 && (sent.Kind == control.MessageJoin || sent.Kind == control.MessageFetch)
+	request := sent.Kind == protocol.MessageWant || sent.Level == 0 && (sent.Kind == protocol.MessageJoin || sent.Kind == protocol.MessageFetch)
 	if request && from.group != to.group && !from.oldRelease {
 		m.outsiders[from] = true
 		m.outsideRequests++
@@ -236,7 +237,7 @@ func (m *meter) message(from, to *host, sent *message) {
 	to.load.bytes += uint64(size)
 }
 
-func (m *meter) rosterSize(r *control.Roster) int {
+func (m *meter) rosterSize(r *rules.Roster) int {
 	n, ok := m.rosters[r]
 	if !ok {
 		if len(m.rosters) > 1<<16 {

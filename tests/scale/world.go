@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/world"
 )
 
@@ -48,7 +48,7 @@ const (
 	quarantine   = 3
 	frameLatency = 50 * time.Microsecond // one way
 	wakeLatency  = 20 * time.Microsecond // from a wake-up to the daemon's step
-	second       = control.Time(time.Second)
+	second       = rules.Time(time.Second)
 )
 
 // World is a simulated cluster.
@@ -66,25 +66,25 @@ type World struct {
 	meter     meter
 	machines  machines
 	watch     watch
-	events    [16]int // events counts the daemons' events by control.EventKind.
+	events    [16]int // events counts the daemons' events by protocol.EventKind.
 	failure   error
 	watches   uint32 // watches counts the silence timers that were armed, and supplies their tokens.
 	starting  bool   // starting is set during a cold start.
 
 	// The remaining fields are scratch storage, and defaults for hosts that have no state of their own.
-	regs [control.Places]control.Register
+	regs [rules.Places]rules.Register
 	// vacantRegisters is the input for hosts whose registers above level 0 are all vacant.
-	vacantRegisters [control.Places]control.Register
-	emptyTally      control.Tally
-	served          control.Kernel   // served is the kernel of the host that is currently handling an event.
-	before          [2]control.Time  // before holds the result of beatTimes for that host before the event.
-	epoch           uint64           // epoch is the epoch that its level 1 register knew before the event.
-	beatReceivers   control.Bitmap   // beatReceivers holds the slots that must receive the heartbeat that it is sending.
-	tallies         []*control.Tally // tallies is a pool of unused tallies.
-	batches         []*batch         // batches is a pool of unused batches.
+	vacantRegisters [rules.Places]rules.Register
+	emptyTally      rules.Tally
+	served          rules.Kernel   // served is the kernel of the host that is currently handling an event.
+	before          [2]rules.Time  // before holds the result of beatTimes for that host before the event.
+	epoch           uint64         // epoch is the epoch that its level 1 register knew before the event.
+	beatReceivers   rules.Bitmap   // beatReceivers holds the slots that must receive the heartbeat that it is sending.
+	tallies         []*rules.Tally // tallies is a pool of unused tallies.
+	batches         []*batch       // batches is a pool of unused batches.
 	sent            world.Slab[*batch]
 
-	relays control.Relays
+	relays rules.Relays
 }
 
 // New returns a world whose hosts are all powered off.
@@ -100,7 +100,7 @@ func New(o Options) *World {
 	for i := range w.groups {
 		g := &w.groups[i]
 		g.w = w
-		g.number = uint16(i/o.Groups*control.PerBranch + i%o.Groups)
+		g.number = uint16(i/o.Groups*rules.PerBranch + i%o.Groups)
 		g.hosts = w.hosts[i*o.PerGroup : (i+1)*o.PerGroup]
 		for j := range g.hosts {
 			g.hosts[j].init(w, g, i*o.PerGroup+j)
@@ -130,7 +130,7 @@ const (
 )
 
 // scheduleEvent schedules an event on the host. The event is ignored if the host has replaced the token by then.
-func (h *host) scheduleEvent(d time.Duration, what uint8, p control.Place, token uint32) {
+func (h *host) scheduleEvent(d time.Duration, what uint8, p rules.Place, token uint32) {
 	h.w.Push(world.Event{At: h.w.Now + max(d, 0), Kind: what, Host: uint32(h.id), Place: p, Arg: token})
 }
 
@@ -183,14 +183,14 @@ func (w *World) fail(format string, args ...any) {
 }
 
 // newTally returns an empty tally, from the pool if possible.
-func (w *World) newTally() *control.Tally {
+func (w *World) newTally() *rules.Tally {
 	if n := len(w.tallies); n > 0 {
 		t := w.tallies[n-1]
 		w.tallies = w.tallies[:n-1]
-		*t = control.Tally{}
+		*t = rules.Tally{}
 		return t
 	}
-	return new(control.Tally)
+	return new(rules.Tally)
 }
 
 // lost decides whether the network drops a packet that one host sends to another now.
@@ -209,8 +209,8 @@ func (w *World) root() *host { return w.leader(w.Top(), 0) }
 
 // leader returns the host that leads a group, or nil.
 func (w *World) leader(level uint8, number uint16) (best *host) {
-	p := control.SeatAt(level)
-	ballot := control.Ballot(0)
+	p := rules.SeatAt(level)
+	ballot := rules.Ballot(0)
 	for i := range w.hosts {
 		h := &w.hosts[i]
 		if !h.leads(level) {
@@ -228,8 +228,8 @@ func (h *host) leads(level uint8) bool {
 	if h.lead == nil || h.lead.tallies[level] == nil {
 		return false
 	}
-	r, t := h.at(control.SeatAt(level)), h.lead.tallies[level]
-	return r.State == control.RegisterMember && t.Beating != 0 && t.Ballot == r.Promised
+	r, t := h.at(rules.SeatAt(level)), h.lead.tallies[level]
+	return r.State == rules.RegisterMember && t.Beating != 0 && t.Ballot == r.Promised
 }
 
 // seats returns the number of voters at the top level.
@@ -238,7 +238,7 @@ func (w *World) seats() int {
 	if root == nil {
 		return 0
 	}
-	return control.Voters(w.Top(), root.at(control.SeatAt(w.Top())).Committed.Members).Len()
+	return rules.Voters(w.Top(), root.at(rules.SeatAt(w.Top())).Committed.Members).Len()
 }
 
 func (w *World) isFounder(h *host) bool { return slices.Contains(w.founders, h.peer.Name) }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 
@@ -17,13 +17,13 @@ import (
 func TestForeignFramesAndPingsChangeNothing(t *testing.T) {
 	for seed := range uint64(4) {
 		o, requests := drawVotes(seed), 0
-		o.beforeRequest = func(h *host, f *control.Frame) {
+		o.beforeRequest = func(h *host, f *rules.Frame) {
 			if requests++; requests%7 != 0 {
 				return
 			}
 			k := h.kernel
 			registers, tally, relays, wakes := *h.registers(), *k.Tallies[f.Level], *k.Relays[f.Level], k.Wakes
-			for kind := range control.Kind(9) {
+			for kind := range rules.Kind(9) {
 				foreign := *f
 				foreign.Kind, foreign.Cluster, foreign.Instance = kind, f.Cluster+1, f.Instance+uint32(requests%2)
 				if _, got := k.Serve(h.Clock(), &foreign); got.Reply || got.PassOn {
@@ -49,8 +49,8 @@ func TestForeignFramesAndPingsChangeNothing(t *testing.T) {
 func TestForeignHeartbeatsExtendNoLease(t *testing.T) {
 	s := startGroup(t, 5, 3)
 	victim := s.followers(1)[0]
-	var last control.Frame
-	s.beforeRequest = func(h *host, f *control.Frame) {
+	var last rules.Frame
+	s.beforeRequest = func(h *host, f *rules.Frame) {
 		if h == victim {
 			last = *f
 		}
@@ -75,7 +75,7 @@ func TestPingIsHarmlessWithoutMembership(t *testing.T) {
 	s := startCluster(t, multiGroup(3, 3))
 	cluster := s.root().reg.Cluster
 	s.isolate(s.root().id, true)
-	s.hosts[4].command(control.OrderLeave, 0)
+	s.hosts[4].command(protocol.OrderLeave, 0)
 	powerCycle(s.hosts[8])
 	s.hosts[8].killDaemon()
 	for range 50 {
@@ -91,10 +91,10 @@ func TestPingIsHarmlessWithoutMembership(t *testing.T) {
 
 // twinView returns the body of a duplicate cluster's heartbeat. Its view has the same number and slots as the decided
 // view of r, but another digest.
-func twinView(r control.Register) control.Ask {
-	return control.Ask{
+func twinView(r rules.Register) rules.Ask {
+	return rules.Ask{
 		Seq: r.Committed.Seq, Committed: r.Committed.Seq, Digest: 1, Roster: 1, Epoch: r.Committed.Seq, EpochDigest: 1,
-		IntervalUS: r.IntervalUS, Rounds: 5, LeaseUS: r.LeaseUS, UpperUS: control.NoUpper,
+		IntervalUS: r.IntervalUS, Rounds: 5, LeaseUS: r.LeaseUS, UpperUS: rules.NoUpper,
 		New: r.Committed.Members, Old: r.Committed.Members, Heard1: r.Committed.Members,
 	}
 }
@@ -107,8 +107,8 @@ func TestHeartbeatOfTwinExtendsNoLease(t *testing.T) {
 	s.isolate(member.id, true)
 	r := *member.reg
 	for round := uint64(1); round <= 100; round++ {
-		member.kernel.Serve(member.Clock(), &control.Frame{
-			Kind: control.KindBeat, Cluster: r.Cluster, Instance: r.Instance, To: control.ToAll, Ballot: r.Promised + 1<<16, Round: round,
+		member.kernel.Serve(member.Clock(), &rules.Frame{
+			Kind: rules.KindBeat, Cluster: r.Cluster, Instance: r.Instance, To: rules.ToAll, Ballot: r.Promised + 1<<16, Round: round,
 			Ask: twinView(r),
 		})
 		s.Run(10 * time.Millisecond)
@@ -159,13 +159,13 @@ func TestFormerLeaderNamesDuplicate(t *testing.T) {
 			leader := s.leader()
 			r := *leader.reg
 			named := false
-			s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-				named = named || h == leader && hasEvent(out, control.EventMismatch)
+			s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+				named = named || h == leader && hasEvent(out, protocol.EventMismatch)
 			}
 			for round, end := uint64(1), s.Now+time.Minute; s.Now < end && !named; round++ {
 				for _, h := range s.hosts {
-					h.kernel.Serve(h.Clock(), &control.Frame{
-						Kind: control.KindBeat, Cluster: r.Cluster, Instance: r.Instance, From: r.Slot, To: control.ToAll,
+					h.kernel.Serve(h.Clock(), &rules.Frame{
+						Kind: rules.KindBeat, Cluster: r.Cluster, Instance: r.Instance, From: r.Slot, To: rules.ToAll,
 						Ballot: r.Promised + 4<<16, Round: round,
 						Ask: twinView(r),
 					})

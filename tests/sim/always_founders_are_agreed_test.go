@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 )
 
 // This file checks that the cluster agrees on its founders, so that an old file starts no second cluster (G1, G3).
@@ -24,11 +25,11 @@ func withEachLayout(t *testing.T, test func(s scenario, n []*host)) {
 	}
 }
 
-func (h *host) founderList() control.FounderList {
+func (h *host) founderList() record.FounderList {
 	return h.daemon.Status(h.Clock(), h.registers()).Founders
 }
 
-func (h *host) identity() control.Identity {
+func (h *host) identity() record.Identity {
 	l := h.founderList()
 	return l.Identity()
 }
@@ -95,7 +96,7 @@ func TestReplacedFoundersStartNoSecondCluster(t *testing.T) {
 func TestNewFoundersWaitForTheRecordedOnes(t *testing.T) {
 	withEachLayout(t, func(s scenario, n []*host) {
 		identity := n[0].identity()
-		n[0].command(control.OrderShutdown, 0)
+		n[0].command(protocol.OrderShutdown, 0)
 		s.Run(2 * time.Second)
 		each(s.hosts, (*host).powerOff)
 		s.nameFounders(n[0], n[4], n[5])
@@ -118,7 +119,7 @@ func TestAbandonReplacesLostFounders(t *testing.T) {
 		s.nameFounders(n[3:6]...)
 		each(n[3:], func(h *host) { h.updateFile(); h.powerOn() })
 		s.expectNoValidView(n[3:]...)
-		each(n[3:6], func(h *host) { h.command(control.OrderAbandon, 1) })
+		each(n[3:6], func(h *host) { h.command(protocol.OrderAbandon, 1) })
 		s.agree(n[3:], time.Minute)
 		s.expectFounders(n[3:])
 	})
@@ -127,7 +128,7 @@ func TestAbandonReplacesLostFounders(t *testing.T) {
 func TestRenamedFoundersKeepTheirCluster(t *testing.T) {
 	withEachLayout(t, func(s scenario, n []*host) {
 		identity := n[0].identity()
-		n[0].command(control.OrderShutdown, 0)
+		n[0].command(protocol.OrderShutdown, 0)
 		s.Run(2 * time.Second)
 		each(s.hosts, (*host).powerOff)
 		each(s.hosts, func(h *host) { h.takeName(h.name + "x") })
@@ -147,7 +148,7 @@ func TestRenumberedFoundersKeepTheirCluster(t *testing.T) {
 	o.Aliases, o.Only = NameAliases, "none" // The checkers know hosts by their former names too.
 	s := startGroupWith(t, o)
 	identity := s.hosts[0].identity()
-	s.hosts[0].command(control.OrderShutdown, 0)
+	s.hosts[0].command(protocol.OrderShutdown, 0)
 	s.Run(2 * time.Second)
 	each(s.hosts, (*host).powerOff)
 	for i, h := range s.hosts {
@@ -187,7 +188,7 @@ func beginChangeOfFounders(t *testing.T, writes int, ranks [3]int) (scenario, []
 
 // askForFounders gives all hosts a file with the given founders, and waits until they have written that many records.
 func (s scenario) askForFounders(writes int, founders ...*host) {
-	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		if out.Record != nil {
 			writes--
 		}
@@ -273,10 +274,10 @@ func TestNewFounderRestartsAfterAMissedShutdown(t *testing.T) {
 		s.nameFounders(h[founder])
 		each(h, (*host).updateFile)
 		s.agree(rest, RecoveryTime)
-		h[0].command(control.OrderShutdown, 0)
+		h[0].command(protocol.OrderShutdown, 0)
 		s.Run(20 * time.Second)
 		s.net.heal()
-		each(rest, func(h *host) { h.command(control.OrderJoin, 0) })
+		each(rest, func(h *host) { h.command(protocol.OrderJoin, 0) })
 		s.agree(h, RecoveryTime)
 		s.expectFounders(h)
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // This file checks that a majority of the founders waits for found_wait before it starts a cluster. That wait is the
@@ -23,7 +23,7 @@ func TestFounderThatJustBootedCompletesNoMajority(t *testing.T) {
 				s.cutOff(n[:3]...)
 				if history == "forced shutdown" {
 					s.Run(5 * time.Second)
-					n[0].mustAccept(control.HostInput{Order: control.OrderShutdown, Force: true})
+					n[0].mustAccept(protocol.HostInput{Order: protocol.OrderShutdown, Force: true})
 					s.Run(5 * time.Second)
 				}
 				if each(n[:3], (*host).powerOff); history == "reinstalled" {

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // This file checks that a node's leases end before its removal is decided (G4).
@@ -63,7 +63,7 @@ func startWithLongLeases(t *testing.T) scenario {
 func TestLeavingNodeGivesUpItsLease(t *testing.T) {
 	s := startWithLongLeases(t)
 	leader, member := s.leader(), s.followers(4)[3]
-	member.command(control.OrderLeave, 0)
+	member.command(protocol.OrderLeave, 0)
 	s.until(s.Now+time.Second, func() bool { return leader.tally.New.Len() == 4 })
 	s.isolate(member.id, true)
 	s.until(s.Now+time.Second, func() bool { return s.agreed(s.except(member)) })

@@ -8,7 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/tests/must"
 )
@@ -39,7 +40,7 @@ func TestFewNodesOfAGroupAskOutside(t *testing.T) {
 		s := startCluster(t, o)
 		callers := map[*host]bool{}
 		for _, m := range s.messagesDuring(func() { fault(s, s.hostsIn(3)); s.Run(15 * time.Second) }) {
-			if k := m.Message.Kind; m.by.group == 3 && s.hostOf(m.To).group != 3 && (k == control.MessageJoin || k == control.MessageWant) {
+			if k := m.Message.Kind; m.by.group == 3 && s.hostOf(m.To).group != 3 && (k == protocol.MessageJoin || k == protocol.MessageWant) {
 				callers[m.by] = true
 			}
 		}
@@ -61,7 +62,7 @@ func TestWaitingNodesSearchSlowly(t *testing.T) {
 	const seconds = 20
 	requests := 0
 	for _, m := range s.messagesDuring(func() { s.Run(seconds * time.Second) }) {
-		if m.Message.Kind == control.MessageJoin && slices.Contains(waiting, s.hostOf(m.To)) {
+		if m.Message.Kind == protocol.MessageJoin && slices.Contains(waiting, s.hostOf(m.To)) {
 			requests++
 		}
 	}
@@ -110,9 +111,9 @@ func TestLeaderIgnoresItsOwnReply(t *testing.T) {
 	s := startCluster(t, multiGroup(3, 3))
 	s.Run(5 * time.Second)
 	root := s.root()
-	seat := root.kernel.Registers[control.SeatAt(1)]
-	root.daemon.inbox = append(root.daemon.inbox, &control.Message{
-		Kind: control.MessageHeld, Cluster: "sim", Level: 1, Seat: true, From: root.peer,
+	seat := root.kernel.Registers[rules.SeatAt(1)]
+	root.daemon.inbox = append(root.daemon.inbox, &protocol.Message{
+		Kind: protocol.MessageHeld, Cluster: "sim", Level: 1, Seat: true, From: root.peer,
 		Instance: seat.Instance, Version: 1, Epoch: seat.Committed.Seq,
 	})
 	root.scheduleStep()
@@ -172,7 +173,7 @@ func TestEpochsWhileBooting(t *testing.T) {
 		s := newScenario(t, o)
 		random := rand.New(rand.NewPCG(seed, 1))
 		epochs, last := 0, -time.Second
-		s.afterDecision = func(level uint8, p control.Proposal) {
+		s.afterDecision = func(level uint8, p rules.Proposal) {
 			if level == 0 {
 				return
 			}
@@ -223,10 +224,10 @@ func TestRootDoesNotSpinWhileJoinWaits(t *testing.T) {
 	group := (root.group + 1) % 3
 	victim := s.leaderOf(0, group)
 	given := false
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for i := range out.Messages {
 			m := &out.Messages[i]
-			if h != root || m.Message.Kind != control.MessageRoster || m.Message.Level != 1 {
+			if h != root || m.Message.Kind != protocol.MessageRoster || m.Message.Level != 1 {
 				continue
 			}
 			for _, other := range s.hostsIn(group) {
@@ -278,13 +279,13 @@ func TestFormerLeaderBecomesIdle(t *testing.T) {
 	// Find a former leader without a seat, because voters are sent the roster anyway.
 	for former == nil || slices.Contains(s.voters(), former) {
 		former = s.leaderOf(0, group)
-		former.command(control.OrderResign, 0)
+		former.command(protocol.OrderResign, 0)
 		s.Run(10 * time.Second)
 		if s.leaderOf(0, group) == former {
 			t.Fatalf("%s still leads", former.name)
 		}
 	}
-	if state := former.kernel.Registers[control.LeaderAt(1)].State; state != control.RegisterVacant {
+	if state := former.kernel.Registers[rules.LeaderAt(1)].State; state != rules.RegisterVacant {
 		t.Errorf("%s has not given up the slot of its group:\n%s", former.name, s.Describe())
 	}
 	s.expectNoMessages(10 * time.Second)
@@ -359,12 +360,12 @@ func TestJoiningFounderQueriesOnlyTheLeader(t *testing.T) {
 	founder.powerOff()
 	s.agree(others, time.Minute)
 	queries := map[*host]int{}
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
-			if h == founder && e.Message.Kind == control.MessageAsk {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool {
+			if h == founder && e.Message.Kind == protocol.MessageAsk {
 				queries[s.hostOf(e.To)]++
 			}
-			return h == founder && e.Message.Kind == control.MessageJoin
+			return h == founder && e.Message.Kind == protocol.MessageJoin
 		})
 	}
 	founder.powerOn()
@@ -398,7 +399,7 @@ func TestFounderThatMissesTheLeaderQueriesFewVoters(t *testing.T) {
 	s.Run(2 * time.Second)
 	queries := 0
 	for _, m := range s.messagesDuring(func() { s.Run(10 * time.Second) }) {
-		if m.by == founder && m.Message.Kind == control.MessageAsk {
+		if m.by == founder && m.Message.Kind == protocol.MessageAsk {
 			queries++
 		}
 	}

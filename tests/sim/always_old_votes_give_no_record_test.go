@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // This file checks that a vote in a restored record entitles its founder to no record.
@@ -42,7 +42,7 @@ func TestRestoredVoteGivesNoOutdatedRecord(t *testing.T) {
 				restored.disk, restored.isCopy = backup, true
 				powerCycle(s.except(former)...)
 				s.require("a first roster", s.until(s.Now+time.Minute, func() bool {
-					return restored.kernel.Registers[control.SeatAt(1)].State != control.RegisterVacant
+					return restored.kernel.Registers[rules.SeatAt(1)].State != rules.RegisterVacant
 				}))
 				s.partition(restored)
 				s.cutBetween([]*host{former}, running)

@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that founders start no second instance next to a running one (G3), even after they have lost their
@@ -26,7 +27,7 @@ func TestFoundersRebooted(t *testing.T) {
 			s.expectAgreement("the other nodes agree", s.hosts[3:])
 			s.Run(10 * s.FoundWait)
 			for _, h := range founders {
-				if h.reg.State != control.RegisterVacant {
+				if h.reg.State != rules.RegisterVacant {
 					t.Errorf("%s has a register of instance %d", h.name, h.reg.Instance)
 				}
 			}
@@ -136,7 +137,7 @@ func TestBlankFounderCopiesNoOutdatedRecordOfLeader(t *testing.T) {
 	s.agree(n[:3], time.Minute)
 	s.Run(time.Minute)
 	outdated.stopDaemon()
-	reinstalled.command(control.OrderLeave, 0) // It still stores the views.
+	reinstalled.command(protocol.OrderLeave, 0) // It still stores the views.
 	s.Run(5 * time.Second)
 	each(n[3:], (*host).powerOn)
 	s.Run(30 * time.Second)
@@ -170,7 +171,7 @@ func TestVoteOfAbsentFounderExpires(t *testing.T) {
 	n := s.hosts
 	each(n, (*host).powerOff)
 	each(s.except(n[2]), (*host).powerOn)
-	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		if out.Record != nil && len(out.Record.Votes) > 0 {
 			s.partition(n[0], n[1])
 		}
@@ -194,7 +195,7 @@ func TestAbandonEndsWhenTheInstanceContinues(t *testing.T) {
 	each(n[:6], (*host).powerOff)
 	n[0].powerOn()
 	s.Run(30 * time.Second)
-	n[0].command(control.OrderAbandon, 1)
+	n[0].command(protocol.OrderAbandon, 1)
 	s.Run(30 * time.Second)
 	n[0].stopDaemon() // Another founder proposes first.
 	each(n[1:6], (*host).powerOn)
@@ -217,14 +218,14 @@ func TestAbandonOfFutureInstance(t *testing.T) {
 		each(n, (*host).powerOff)
 		each(n[:2], (*host).powerOn)
 		s.Run(30 * time.Second)
-		if n[0].command(control.OrderAbandon, first); first == 1 {
+		if n[0].command(protocol.OrderAbandon, first); first == 1 {
 			s.until(s.Now+time.Minute, hasVotes(n[0], 1, n[1]))
 		} else if s.Run(time.Minute); hasVotes(n[0], 1, n[1])() || n[0].hasValidView() {
 			t.Fatal("the founder accepted the number of an instance that has not begun")
 		}
 		s.partition(n[0])
 		s.Run(10 * time.Second)
-		n[1].command(control.OrderAbandon, 11)
+		n[1].command(protocol.OrderAbandon, 11)
 		n[2].powerOn()
 		s.Run(time.Minute)
 		if first == 1 {
@@ -241,10 +242,10 @@ func TestJoiningFoundersAbandonNoRunningInstance(t *testing.T) {
 	founders, refused := s.hosts[:2], false
 	each(founders, (*host).powerOff)
 	s.agree(s.except(founders...), time.Minute)
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		if slices.Contains(founders, h) {
-			out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool { return e.Message.Kind == control.MessageJoin })
-			refused = refused || hasEvent(out, control.EventRefused)
+			out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool { return e.Message.Kind == protocol.MessageJoin })
+			refused = refused || hasEvent(out, protocol.EventRefused)
 		}
 	}
 	each(founders, (*host).powerOn)
@@ -252,12 +253,12 @@ func TestJoiningFoundersAbandonNoRunningInstance(t *testing.T) {
 	for i := range 400 {
 		switch i {
 		case 150:
-			command(control.OrderLeave, s.leader())
+			command(protocol.OrderLeave, s.leader())
 		case 300:
 			powerCycle(s.leader())
 		}
 		refused = false
-		founders[i%2].command(control.OrderAbandon, 1)
+		founders[i%2].command(protocol.OrderAbandon, 1)
 		if s.Run(70 * time.Millisecond); !refused {
 			t.Fatalf("%s abandoned the running instance without --force", founders[i%2].name)
 		}

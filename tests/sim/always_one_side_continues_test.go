@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that at most one side of a partition continues (G3).
@@ -111,7 +112,7 @@ func TestMovedAnchorLeavesOneValidSide(t *testing.T) {
 	n[3].powerOn()
 	s.until(s.Now+5*time.Second, func() bool { return n[0].tally.New.Len() == 4 && n[0].tally.Old == n[0].tally.New })
 	s.partition(n[0])
-	s.until(s.Now+5*time.Second, func() bool { return n[1].tally.Preparing != 0 && n[1].tally.Promises == control.Of(1, 2, 3) })
+	s.until(s.Now+5*time.Second, func() bool { return n[1].tally.Preparing != 0 && n[1].tally.Promises == rules.Of(1, 2, 3) })
 	s.partition(n[0], n[3])
 	s.Run(30 * time.Second)
 	s.expectOneValidSide(n[0], n[1])
@@ -134,8 +135,8 @@ func TestRecordWithoutAnchorAllowsNoRestart(t *testing.T) {
 
 	n[2].powerOn()
 	s.until(s.Now+5*time.Second, func() bool {
-		n[2].daemon.inbox = slices.DeleteFunc(n[2].daemon.inbox, func(m *control.Message) bool { return m.State != nil })
-		return n[2].reg.State != control.RegisterVacant
+		n[2].daemon.inbox = slices.DeleteFunc(n[2].daemon.inbox, func(m *protocol.Message) bool { return m.State != nil })
+		return n[2].reg.State != rules.RegisterVacant
 	})
 	s.partition(n[2])
 	join(n[0], n[3], n[4], n[5])

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // This file checks that a re-formed group admits no removed incarnation (G4).
@@ -96,18 +96,18 @@ func reformBesideRemovedNode(t *testing.T, asksLast, released bool) {
 	old, rest := rest[0], rest[1:]
 	s.cutOff(old)
 	s.Run(5 * time.Second)
-	var delayed []control.Envelope
-	s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+	var delayed []protocol.Envelope
+	s.afterStep = func(h *host, in *protocol.HostInput, out *protocol.HostOutput) {
 		for i := range out.Messages {
 			m := &out.Messages[i].Message
-			if released && h == old && m.Kind == control.MessageJoin && m.Level == 0 && m.Standing != nil && m.Standing.Ballot != 0 {
+			if released && h == old && m.Kind == protocol.MessageJoin && m.Level == 0 && m.Standing != nil && m.Standing.Ballot != 0 {
 				m.Standing.Ballot = h.reg.Promised
 			}
 		}
 		if h == old && asksLast {
 			delayed, out.Messages = append(delayed, out.Messages...), nil
 		}
-		if m := in.Message; asksLast && h == root && m != nil && m.Kind == control.MessageJoin && m.Level == 0 {
+		if m := in.Message; asksLast && h == root && m != nil && m.Kind == protocol.MessageJoin && m.Level == 0 {
 			asksLast = false
 			s.After(s.Interval, func() {
 				for i := range delayed {
@@ -158,8 +158,8 @@ func TestRemovedNodeHearsFirstView(t *testing.T) {
 	removed := old.reg.Incarnation
 	each(dead, (*host).powerOff)
 	var appointee *host
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-		if appointee == nil && h.group == 3 && hasEvent(out, control.EventFounded) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+		if appointee == nil && h.group == 3 && hasEvent(out, protocol.EventFounded) {
 			appointee = h
 			s.dropFrames(without(survivors, h), false)
 			s.partition()

@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -27,7 +28,7 @@ func startSlowGroup(t *testing.T, hosts, contacts int) scenario {
 func (s scenario) expectNewIncarnation(cut *host, rest []*host) {
 	s.t.Helper()
 	removed, also := cut.reg.Incarnation, s.afterStep
-	s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, in *protocol.HostInput, out *protocol.HostOutput) {
 		if also != nil {
 			also(h, in, out)
 		}
@@ -60,9 +61,9 @@ func TestRestartReadmitsNoRemovedIncarnation(t *testing.T) {
 // dropQueries loses a host's queries and join requests for a while, so that it cannot learn of its removal by itself.
 func (s scenario) dropQueries(from *host, d time.Duration) {
 	until := s.Now + d
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
-			return h == from && s.Now < until && (e.Message.Kind == control.MessageAsk || e.Message.Kind == control.MessageJoin)
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool {
+			return h == from && s.Now < until && (e.Message.Kind == protocol.MessageAsk || e.Message.Kind == protocol.MessageJoin)
 		})
 	}
 }
@@ -76,9 +77,9 @@ func TestDelayedRequestAfterRestart(t *testing.T) {
 	n := s.hosts
 	each(n[:4], (*host).powerOn)
 	s.agree(n[:4], time.Minute)
-	var request *control.Message
-	s.afterStep = func(_ *host, in *control.HostInput, _ *control.HostOutput) {
-		if m := in.Message; request == nil && m != nil && m.Kind == control.MessageJoin && m.From.Name == n[4].name {
+	var request *protocol.Message
+	s.afterStep = func(_ *host, in *protocol.HostInput, _ *protocol.HostOutput) {
+		if m := in.Message; request == nil && m != nil && m.Kind == protocol.MessageJoin && m.From.Name == n[4].name {
 			request = m
 		}
 	}
@@ -145,9 +146,9 @@ func TestRestartReadmitsNoRemovedLeader(t *testing.T) {
 				t.Fatalf("the scenario needs n03 to lead\n%s", s.Describe())
 			}
 			rest := s.except(cut, dead)
-			s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+			s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 				for i := range out.Commands {
-					if h == cut && out.Commands[i].Kind == control.CommandBeat && out.Commands[i].Seq > cut.reg.Committed.Seq {
+					if h == cut && out.Commands[i].Kind == rules.CommandBeat && out.Commands[i].Seq > cut.reg.Committed.Seq {
 						s.partition(cut, dead)
 					}
 				}
@@ -176,9 +177,9 @@ func removeWhileJoining(t *testing.T, victim int, accepts bool) (scenario, *host
 	leader := s.leader()
 	cut.powerOn()
 	proposed := false
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for _, c := range out.Commands {
-			if !accepts && h == leader && c.Kind == control.CommandBeat && c.Seq > leader.reg.Committed.Seq {
+			if !accepts && h == leader && c.Kind == rules.CommandBeat && c.Seq > leader.reg.Committed.Seq {
 				s.partition(cut)
 				proposed = true
 			}
@@ -191,7 +192,7 @@ func removeWhileJoining(t *testing.T, victim int, accepts bool) (scenario, *host
 	admitted := leader.reg.Committed.Members.Len() == 5
 	s.agree(s.except(cut), time.Minute)
 	s.Run(time.Minute)
-	if !admitted || cut.reg.State != control.RegisterJoining || accepts != (cut.reg.Accepted.Seq != 0) {
+	if !admitted || cut.reg.State != rules.RegisterJoining || accepts != (cut.reg.Accepted.Seq != 0) {
 		t.Fatalf("the scenario needs a removed register that is still joining\n%s", s.Describe())
 	}
 	return s, cut
@@ -238,9 +239,9 @@ func TestNeededJoinerKeepsItsRegister(t *testing.T) {
 			s.Run(5 * time.Second)
 			each(joiners, (*host).powerOn)
 			proposed := false
-			s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+			s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 				for _, c := range out.Commands {
-					if h == leader && c.Kind == control.CommandBeat && c.Seq > leader.reg.Committed.Seq {
+					if h == leader && c.Kind == rules.CommandBeat && c.Seq > leader.reg.Committed.Seq {
 						s.partition(leader)
 						proposed = true
 					}
@@ -249,7 +250,7 @@ func TestNeededJoinerKeepsItsRegister(t *testing.T) {
 			s.until(s.Now+time.Minute, func() bool { return proposed })
 			s.afterStep = nil
 			s.Run(s.Interval)
-			s.require("one view for both", leader.reg.Accepted.New.Len() == 3 && joiners[0].reg.State == control.RegisterJoining)
+			s.require("one view for both", leader.reg.Accepted.New.Len() == 3 && joiners[0].reg.State == rules.RegisterJoining)
 			before := incarnations(joiners)
 			if s.Run(time.Second); restart {
 				restartDaemons(joiners...)
@@ -275,10 +276,10 @@ func TestNeededJoinerKeepsItsRegister(t *testing.T) {
 func TestRemovedJoiningFounderVotesAndThenProposes(t *testing.T) {
 	s, cut := removeWhileJoining(t, 0, false)
 	removed, rest := cut.reg.Incarnation, s.except(cut)
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool {
 			k := e.Message.Kind
-			return k == control.MessageVote || h == cut && (k == control.MessageAsk || k == control.MessageJoin)
+			return k == protocol.MessageVote || h == cut && (k == protocol.MessageAsk || k == protocol.MessageJoin)
 		})
 	}
 	each(rest, (*host).powerOff)

@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that running nodes expose a head node whose record has gone backward (G1 and G2).
@@ -110,7 +111,7 @@ func TestLateNodeExposesRolledBackHead(t *testing.T) {
 	s.Run(5 * time.Second)
 	for _, h := range without(rack, witness) { // These registers keep their place in the group.
 		h.reg.Epoch = 0
-		*h.kernel.Registers[control.LeaderAt(1)] = control.Register{Incarnation: h.NewIncarnation(control.LeaderAt(1))}
+		*h.kernel.Registers[rules.LeaderAt(1)] = rules.Register{Incarnation: h.NewIncarnation(rules.LeaderAt(1))}
 		restartDaemons(h)
 	}
 	witness.stopDaemon()
@@ -133,7 +134,7 @@ func TestIdentityOutlastsForeignHead(t *testing.T) {
 	node.powerOn()
 	s.Run(time.Second)
 	foreign := s.administration.identity + 1
-	node.inject(&control.Message{Kind: control.MessageAsk, Cluster: clusterName, Level: 1, From: heads[2].peer, Identity: foreign})
+	node.inject(&protocol.Message{Kind: protocol.MessageAsk, Cluster: clusterName, Level: 1, From: heads[2].peer, Identity: foreign})
 	s.Run(time.Second)
 	shown := node.daemon.Status(node.Clock(), node.registers()).Founders
 	if want := s.administration.identity; shown.Identity() != want || node.lastFounders.Identity() != want {

@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that nodes agree on each view, and that views only move forward (G1, G2), also when a slot changes
@@ -79,9 +80,9 @@ func reformBehindOldGeneration(t *testing.T, secondView bool) {
 
 	// The hosts of the group lose each other, but nine of them reach the root, which appoints x to re-form the group.
 	var x *host
-	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for _, e := range out.Messages {
-			if m := &e.Message; x == nil && m.Kind == control.MessageDecree && len(m.Roster.Seats) == len(g) {
+			if m := &e.Message; x == nil && m.Kind == protocol.MessageDecree && len(m.Roster.Seats) == len(g) {
 				x = s.hostOf(e.To)
 				x.starve(3 * time.Second)
 			}
@@ -90,9 +91,9 @@ func reformBehindOldGeneration(t *testing.T, secondView bool) {
 	s.isolate(extra.id, true)
 	s.splitGroup(all)
 	s.require("an appointment", s.within(time.Minute, func() bool { return x != nil }))
-	loseNotices := func(_ *host, _ *control.HostInput, out *control.HostOutput) {
-		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
-			return e.Message.Answer != nil && e.Message.Answer.Status == control.AnswerSuperseded
+	loseNotices := func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool {
+			return e.Message.Answer != nil && e.Message.Answer.Status == protocol.AnswerSuperseded
 		})
 	}
 	s.afterStep = loseNotices
@@ -116,11 +117,11 @@ func reformBehindOldGeneration(t *testing.T, secondView bool) {
 	s.onProposal(x, func() { s.splitGroup(all, append([]*host{x}, near...)) })
 	a, b := []*host{x, near[0], near[1], far[0]}, []*host{near[2], near[3], far[1], far[2], far[3]}
 	moved := false
-	s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, in *protocol.HostInput, out *protocol.HostOutput) {
 		loseNotices(h, in, out)
 		for _, c := range out.Commands {
 			// Side a is a quorum of the proposed view, and side b is a quorum of the decided one.
-			if !moved && h == x && c.Level == 0 && c.Kind == control.CommandBeat && c.New.Len() == 5 {
+			if !moved && h == x && c.Level == 0 && c.Kind == rules.CommandBeat && c.New.Len() == 5 {
 				moved = true
 				s.splitGroup(all, a, b)
 			}
@@ -174,7 +175,7 @@ func TestOneReinstalledFounderRepeatsNoInstance(t *testing.T) {
 // TestRecoveryOnPromisedNodeBeginsAGeneration runs the recovery on the node that has only promised generation 2.
 func TestRecoveryOnPromisedNodeBeginsAGeneration(t *testing.T) {
 	s, n, seen := startWithPromisedSurvivor(t)
-	n[3].stepCommand(control.OrderRecover)
+	n[3].stepCommand(protocol.OrderRecover)
 	s.agree(n[2:], time.Minute)
 	if v := n[3].daemon.view; v.Epoch() <= seen {
 		t.Errorf("the cluster continues with epoch %d in generation %d, after epoch %d", v.Epoch(), v.Top.Generation, seen)
@@ -191,7 +192,7 @@ func TestReassignedSlotIgnoresOldHolder(t *testing.T) {
 			s, old, newHolder := reassignSlot(t, only)
 			old.contDaemon()
 			s.expect("the old holder vacates the slot", func() bool {
-				return old.reg.State == control.RegisterVacant || old.reg.Holds(newHolder.reg.Accepted.Roster)
+				return old.reg.State == rules.RegisterVacant || old.reg.Holds(newHolder.reg.Accepted.Roster)
 			})
 			old.stopDaemon()
 			lead := s.leader()
@@ -219,14 +220,14 @@ func TestLostProposalMakesNoReportBinding(t *testing.T) {
 	holder, root := s.leaderOf(0, 8), s.root()
 	rest := without(without(s.hostsIn(8), holder), s.voters()...)
 	successor, victim := rest[0], rest[1]
-	slot := successor.kernel.Registers[control.LeaderAt(1)]
+	slot := successor.kernel.Registers[rules.LeaderAt(1)]
 
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		if h == successor { // The second root misses the request. The third stores it.
-			out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool { return s.hostOf(e.To) == s.ranked[1] })
+			out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool { return s.hostOf(e.To) == s.ranked[1] })
 		}
-		if h == root && slices.ContainsFunc(out.Commands, func(c control.Command) bool {
-			return c.Kind == control.CommandBeat && c.Level == 1 && c.Seq > c.Beats.Committed
+		if h == root && slices.ContainsFunc(out.Commands, func(c rules.Command) bool {
+			return c.Kind == rules.CommandBeat && c.Level == 1 && c.Seq > c.Beats.Committed
 		}) {
 			each(s.except(root, successor), func(other *host) { s.cut(root.id, other.id, true) })
 		}
@@ -260,18 +261,18 @@ func TestLeavingLeaderReportsStateThatItSends(t *testing.T) {
 	leader := s.leaderOf(0, 8)
 	rest := without(s.hostsIn(8), leader)
 	s.crash(time.Minute, rest[0])
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		if h == leader && h.reg.Committed.Members.Len() > 1 { // The group's states are lost until the members have left.
-			out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool { return s.hostOf(e.To).group != 8 })
+			out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool { return s.hostOf(e.To).group != 8 })
 		}
 	}
 	rest[0].powerOn()
 	s.expect("the group has admitted the node", func() bool { return leader.reg.Committed.Members.Len() == 7 })
 	s.Run(s.Interval)
-	command(control.OrderLeave, rest...)
+	command(protocol.OrderLeave, rest...)
 	s.Run(s.Interval / 2)
-	command(control.OrderLeave, leader)
-	report := &leader.kernel.Registers[control.LeaderAt(1)].Below
+	command(protocol.OrderLeave, leader)
+	report := &leader.kernel.Registers[rules.LeaderAt(1)].Below
 	if s.within(3*time.Second, func() bool {
 		g := s.ledger.epochs.latest.Group(8)
 		return g != nil && report.Seq != 0 && g.Seq > report.Seq

@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that a vote for a restart binds its node (G3), and that votes and promises survive a restart of the
@@ -55,8 +56,8 @@ func TestFounderKeepsItsVoteAcrossDaemonRestart(t *testing.T) {
 	rebooted := []*host{n[0], n[3]}
 	powerCycle(rebooted...)
 	s.until(s.Now+time.Minute, func() bool {
-		return slices.ContainsFunc(n[0].daemon.inbox, func(m *control.Message) bool {
-			return m.Kind == control.MessageVote && m.From.Name == n[1].name
+		return slices.ContainsFunc(n[0].daemon.inbox, func(m *protocol.Message) bool {
+			return m.Kind == protocol.MessageVote && m.From.Name == n[1].name
 		})
 	})
 	s.partition(rebooted...)
@@ -89,8 +90,8 @@ func TestVoteBindsAfterItsGenerationHasBegun(t *testing.T) {
 	s, n := startTwoRestarts(t, 0, 3)
 	learned := false
 	s.until(s.Now+time.Second, func() bool {
-		n[3].dropReceived(control.MessageRoster)
-		learned = learned || slices.ContainsFunc(n[3].daemon.inbox, func(m *control.Message) bool {
+		n[3].dropReceived(protocol.MessageRoster)
+		learned = learned || slices.ContainsFunc(n[3].daemon.inbox, func(m *protocol.Message) bool {
 			return m.State != nil && m.State.Record.Generation == 3
 		})
 		return learned && len(n[3].daemon.inbox) == 0
@@ -98,8 +99,8 @@ func TestVoteBindsAfterItsGenerationHasBegun(t *testing.T) {
 	s.require("n03 to hear of generation 3", learned)
 	s.partition(n[0], n[3])
 	s.until(s.Now+3*time.Millisecond, func() bool {
-		n[3].daemon.inbox = slices.DeleteFunc(n[3].daemon.inbox, func(m *control.Message) bool {
-			return m.Kind == control.MessageRoster && m.Version == 3
+		n[3].daemon.inbox = slices.DeleteFunc(n[3].daemon.inbox, func(m *protocol.Message) bool {
+			return m.Kind == protocol.MessageRoster && m.Version == 3
 		})
 		return false
 	})
@@ -111,10 +112,10 @@ func TestVoteBindsAfterItsGenerationHasBegun(t *testing.T) {
 // its slot but hears no heartbeat. Generation 2 gives it the same slot.
 func TestVoteBindsAJoiningRegister(t *testing.T) {
 	s, n := startTwoRestarts(t, 0, 2, 3)
-	var delayed []*control.Message
+	var delayed []*protocol.Message
 	s.until(s.Now+time.Second, func() bool {
 		delayed, n[3].daemon.inbox = append(delayed, n[3].daemon.inbox...), nil
-		return slices.ContainsFunc(delayed, func(m *control.Message) bool { return m.Kind == control.MessageRoster })
+		return slices.ContainsFunc(delayed, func(m *protocol.Message) bool { return m.Kind == protocol.MessageRoster })
 	})
 	s.partition(n[0], n[3])
 	s.Run(5 * time.Millisecond)
@@ -129,7 +130,7 @@ func TestVoteWithoutRegisterSurvivesDaemonRestart(t *testing.T) {
 	s, n := startTwoRestarts(t, 0, 3)
 	s.partition(n[0], n[3])
 	restartDaemons(n[3])
-	s.until(s.Now+time.Second, func() bool { return n[3].reg.State != control.RegisterVacant })
+	s.until(s.Now+time.Second, func() bool { return n[3].reg.State != rules.RegisterVacant })
 	s.Run(5 * time.Second)
 	s.expectOneValidSide(n[0], n[1])
 }
@@ -146,14 +147,14 @@ func TestDelayedStateWithdrawsNoLaterVote(t *testing.T) {
 		t.Fatalf("the scenario needs a proposal of instance 2: %+v", v)
 	}
 	s.partition(n[2], n[4])
-	var answer *control.Message
+	var answer *protocol.Message
 	voted := hasVotes(n[0], 2, n[1], n[3])
 	s.until(s.Now+time.Minute, func() bool {
-		n[1].daemon.inbox = slices.DeleteFunc(n[1].daemon.inbox, func(m *control.Message) bool {
-			if m.Kind == control.MessageState && m.From.Name == n[0].name && len(m.State.Record.Votes) == 0 {
+		n[1].daemon.inbox = slices.DeleteFunc(n[1].daemon.inbox, func(m *protocol.Message) bool {
+			if m.Kind == protocol.MessageState && m.From.Name == n[0].name && len(m.State.Record.Votes) == 0 {
 				answer = m
 			}
-			return m.Kind == control.MessagePropose && m.Instance == 2
+			return m.Kind == protocol.MessagePropose && m.Instance == 2
 		})
 		return voted()
 	})
@@ -204,7 +205,7 @@ func playOvertakenRestart(t *testing.T, only string) {
 func TestCancelVoteKeepsTheAnchor(t *testing.T) {
 	s, n := startWithBoundFounder(t)
 	s.partition(n[1], n[2])
-	n[1].command(control.OrderRecover, 0)
+	n[1].command(protocol.OrderRecover, 0)
 	s.Run(time.Second)
 	if votes := n[1].record().Votes; len(votes) > 0 {
 		t.Fatalf("the founder still has the votes %+v", votes)
@@ -225,7 +226,7 @@ func TestEndedLeaderCancelsNoVote(t *testing.T) {
 	s.agree(s.except(voter), time.Minute)
 	voter.powerOn()
 	s.agree(s.hosts, time.Minute)
-	command(control.OrderShutdown, s.root())
+	command(protocol.OrderShutdown, s.root())
 	s.Run(time.Second)
 	s.rejoinAll()
 	hasVoted := func() bool { return len(voter.record().Votes) > 0 }
@@ -233,7 +234,7 @@ func TestEndedLeaderCancelsNoVote(t *testing.T) {
 	s.partition(proposer)
 	s.Run(100 * time.Millisecond)
 	s.require("the founder has voted", hasVoted())
-	voter.stepCommand(control.OrderRecover)
+	voter.stepCommand(protocol.OrderRecover)
 	if s.Run(200 * time.Millisecond); !hasVoted() {
 		t.Error("the founder cancelled its vote, although no instance is running")
 	}

@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -20,14 +20,14 @@ func (w *World) checkCollateral(last, v *view.ClusterView) {
 // chanceRemoval is a proposal that removes an incarnation because chance made the leader's loss look like a crash.
 type chanceRemoval struct {
 	viewKey
-	remaining   control.Bitmap // remaining holds the members of the proposed view.
+	remaining   rules.Bitmap // remaining holds the members of the proposed view.
 	incarnation uint64
 }
 
 // noteChance excuses the proposal c for removing members that missed k rounds, if the leader's link loses frames and a
 // single witness has replied in each of those rounds and completes the leader's quorum. The leader cannot distinguish
 // that from a crash. With more witnesses it is too unlikely to excuse.
-func (h *host) noteChance(c *control.Command, gone control.Bitmap) {
+func (h *host) noteChance(c *rules.Command, gone rules.Bitmap) {
 	if h.link.Inbound+h.link.Outbound == 0 || !h.hasSingleWitness(c.New.Or(gone)) {
 		return
 	}
@@ -45,11 +45,11 @@ func (h *host) noteChance(c *control.Command, gone control.Bitmap) {
 
 // hasSingleWitness reports whether this leader is a quorum of members together with one other member that has replied
 // in each of the last k rounds.
-func (h *host) hasSingleWitness(members control.Bitmap) bool {
+func (h *host) hasSingleWitness(members rules.Bitmap) bool {
 	witnesses := h.led.answeredLast(h.w.Rounds, h.Clock(), h.tally.Interval()).And(members)
 	witnesses.Clear(h.reg.Slot)
 	for s := range witnesses.All() {
-		if control.Quorum(control.Of(h.reg.Slot, s), members) {
+		if rules.Quorum(rules.Of(h.reg.Slot, s), members) {
 			return true
 		}
 	}

@@ -1,6 +1,9 @@
 package sim
 
-import "rollcall/control"
+import (
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+)
 
 // maxChain is the longest allowed chain of messages in which each one causes the next without a pause. A longer chain
 // is a loop (G15). It keeps daemons with real-time priority busy, although every view may be correct.
@@ -8,22 +11,22 @@ const maxChain = 64
 
 // chains tracks the lengths of the message chains that reach one daemon.
 type chains struct {
-	waiting map[*control.Message]int // waiting holds the length of the chain that ends with each message in the inbox.
-	current int                      // current is the length of the chain that the output of the last step continues.
+	waiting map[*protocol.Message]int // waiting holds the length of the chain that ends with each message in the inbox.
+	current int                       // current is the length of the chain that the output of the last step continues.
 	// continues is set if the last step asked for an immediate step, as it does for a message to its own host.
 	continues bool
 }
 
 // receive records that a message has entered the inbox at the end of a chain of the given length.
-func (c *chains) receive(m *control.Message, length int) {
+func (c *chains) receive(m *protocol.Message, length int) {
 	if c.waiting == nil {
-		c.waiting = map[*control.Message]int{}
+		c.waiting = map[*protocol.Message]int{}
 	}
 	c.waiting[m] = length
 }
 
 // checkChain checks the chain that caused the step which the daemon has just taken. The message m may be nil.
-func (h *host) checkChain(now control.Time, m *control.Message) {
+func (h *host) checkChain(now rules.Time, m *protocol.Message) {
 	c := &h.daemon.chains
 	if m != nil || !c.continues {
 		c.current = c.waiting[m]

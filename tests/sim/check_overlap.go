@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 
@@ -32,9 +32,9 @@ func (w *World) areAtRest(hosts []*host) bool {
 		return false
 	}
 	voters := rules.Voters(w.Top, w.ledger.head.proposal.New)
-	isFull := voters.Len() >= min(len(hosts), control.SeatsWanted) || w.ServiceNodes && w.foundersHoldAllSeats()
+	isFull := voters.Len() >= min(len(hosts), protocol.SeatsWanted) || w.ServiceNodes && w.foundersHoldAllSeats()
 	return isFull && !slices.ContainsFunc(hosts, func(h *host) bool {
-		a := &h.kernel.Registers[control.SeatAt(w.Top)].Accepted
+		a := &h.kernel.Registers[rules.SeatAt(w.Top)].Accepted
 		return h.daemon.state != daemonRunning || h.daemon.starvedUntil > w.Now || h.link != BadLink{} ||
 			rules.Voters(w.Top, a.New) != rules.Voters(w.Top, a.Old)
 	})

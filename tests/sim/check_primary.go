@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 	"rollcall/tests/world"
 )
@@ -52,7 +52,7 @@ func (l *ledger) checkLeaseExtension(h *host, before mark) {
 }
 
 // namesOf returns the names of the voters in a record.
-func namesOf(l []control.Voter) (names []string) {
+func namesOf(l []record.Voter) (names []string) {
 	for _, v := range l {
 		names = append(names, v.Name)
 	}
@@ -60,7 +60,7 @@ func namesOf(l []control.Voter) (names []string) {
 }
 
 // memberNames returns the names that a decided view's roster lists for the given slots.
-func (l *ledger) memberNames(c *decision, members control.Bitmap) (names []string) {
+func (l *ledger) memberNames(c *decision, members rules.Bitmap) (names []string) {
 	r := l.rosters[c.proposal.Roster]
 	for s := range members.All() {
 		if e := r.At(s); e != nil {
@@ -90,7 +90,7 @@ func (w *World) canRestart(gone []bool) bool {
 		}
 	}
 	if c := w.ledger.head; c != nil { // The remaining members may know a later view than the founders do.
-		for _, members := range []control.Bitmap{c.proposal.New, c.proposal.Old} {
+		for _, members := range []rules.Bitmap{c.proposal.New, c.proposal.Old} {
 			sets = append(sets, w.ledger.memberNames(c, rules.Voters(w.Top, members)))
 		}
 	}
@@ -123,7 +123,7 @@ type leaseRecord struct {
 
 // leaseEnd returns the true time at which the host's lease ends unless a heartbeat extends it.
 func (h *host) leaseEnd() time.Duration {
-	if h.reg.State != control.RegisterMember {
+	if h.reg.State != rules.RegisterMember {
 		return 0
 	}
 	end := h.clock.When(h.reg.LeaseUntil)
@@ -145,7 +145,7 @@ func (h *host) fencingGuarantee() string {
 // the decision to remove it.
 func (h *host) checkFencing(before mark) {
 	r, t := h.reg, &h.lease
-	if r.State == control.RegisterMember && (before.state != control.RegisterMember || t.of != world.LifeOf(r)) {
+	if r.State == rules.RegisterMember && (before.state != rules.RegisterMember || t.of != world.LifeOf(r)) {
 		*t = leaseRecord{of: world.LifeOf(r), since: r.Committed.Seq}
 		h.findEarlierRemoval()
 	}
@@ -185,7 +185,7 @@ func (l *ledger) checkFencingOfAll(c *decision) {
 	}
 	for _, h := range l.w.hosts {
 		r := h.reg
-		if !h.up || r.State != control.RegisterMember || r.Group != c.group {
+		if !h.up || r.State != rules.RegisterMember || r.Group != c.group {
 			continue
 		}
 		older := world.LifeOf(r).Before(c.life())

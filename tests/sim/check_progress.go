@@ -5,8 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
 	"rollcall/control/awaiting"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
 	"rollcall/tests/world"
 	"rollcall/view"
 )
@@ -133,7 +135,7 @@ func (w *World) awaitSteadyView(core []*host, deadline time.Duration) bool {
 		disagreedAt = w.Now
 		for _, h := range core {
 			if h.wasShutDown() || h.leaving {
-				h.try(control.OrderJoin)
+				h.try(protocol.OrderJoin)
 			}
 		}
 		return false
@@ -210,14 +212,14 @@ func (w *World) canSpare(away *host) bool {
 // hasVotesFor reports whether a founder has stored a vote for a proposal of the given host.
 func (w *World) hasVotesFor(proposer *host) bool {
 	return slices.ContainsFunc(w.ranked[:w.Founders], func(h *host) bool {
-		return slices.ContainsFunc(h.record().Votes, func(v control.FoundVote) bool { return v.Proposer == proposer.name })
+		return slices.ContainsFunc(h.record().Votes, func(v record.FoundVote) bool { return v.Proposer == proposer.name })
 	})
 }
 
 // keepAway powers a host off, or drops its frames while its messages pass. It returns the other hosts. G8 states no
 // time for the second case if disks are slow, or if the host is a quorum of its group by itself.
 func (w *World) keepAway(away *host, off bool) []*host {
-	if w.rejoinAll(); off || w.slowestWrite() > w.Disk || control.Quorum(control.Of(away.reg.Slot), away.reg.Accepted.New) {
+	if w.rejoinAll(); off || w.slowestWrite() > w.Disk || rules.Quorum(rules.Of(away.reg.Slot), away.reg.Accepted.New) {
 		away.powerOff()
 	} else {
 		away.powerOn()
@@ -242,13 +244,13 @@ func (w *World) canProgress(gone []bool) bool {
 // quorate reports whether the hosts that are not gone hold enough registers to decide any pending proposal.
 func (w *World) quorate(gone []bool) bool {
 	c := w.ledger.head
-	var voters control.Bitmap
+	var voters rules.Bitmap
 	highest := c.proposal
 	foundersLeft := !slices.ContainsFunc(w.ranked[:w.Founders], func(h *host) bool { return !h.leaving })
 	mayLackProposer := foundersLeft || slices.ContainsFunc(w.ranked[:w.Founders], func(h *host) bool { return gone[h.id] && !h.leaving })
 	for id, h := range w.hosts {
 		r := h.reg
-		if gone[id] || !h.up || r.State == control.RegisterVacant || r.Instance != c.instance || w.ledger.replaced(h, c) {
+		if gone[id] || !h.up || r.State == rules.RegisterVacant || r.Instance != c.instance || w.ledger.replaced(h, c) {
 			continue
 		}
 		// A register that has voted for a restart votes in no election, and only a founder can complete the restart.
@@ -262,7 +264,7 @@ func (w *World) quorate(gone []bool) bool {
 	}
 	// A removed node vacates its register when it learns of its removal.
 	voters = voters.And(highest.New.Or(c.proposal.New))
-	return control.Quorum(voters, highest.New) && control.Quorum(voters, highest.Old) && w.knowsTable(gone, &highest)
+	return rules.Quorum(voters, highest.New) && rules.Quorum(voters, highest.Old) && w.knowsTable(gone, &highest)
 }
 
 // canBootstrap reports whether the first instance can be bootstrapped. This needs a majority of the founders. For each

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/record"
 )
 
 // This file checks the parts of class world.Recovery that the liveness phase does not: how long a recovery may take,
@@ -67,8 +67,8 @@ func (h *host) checkRetry(what string) {
 // checkAttempts checks the proposals that a founder has made between two of its records. A vote for another founder's
 // proposal is no attempt of its own. A founder without a register cannot probe, so it needs one attempt to learn that
 // no frames arrive, and its turn may come late.
-func (h *host) checkAttempts(before, after *control.InstanceRecord) {
-	hasProposed := slices.ContainsFunc(after.Votes, func(v control.FoundVote) bool { return v.Proposer == h.name })
+func (h *host) checkAttempts(before, after *record.InstanceRecord) {
+	hasProposed := slices.ContainsFunc(after.Votes, func(v record.FoundVote) bool { return v.Proposer == h.name })
 	if hasProposed && (after.Tried > before.Tried || after.TriedGeneration > before.TriedGeneration) {
 		h.checkRetry("a number of the top level")
 	}

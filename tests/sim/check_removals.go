@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/world"
 )
 
@@ -15,62 +15,62 @@ const roundsKept = 128
 // round records one heartbeat that a leader sent, and the replies that reached the leader.
 type round struct {
 	number uint64
-	sent   control.Time
+	sent   rules.Time
 	// counted is false for an extra heartbeat that only announces a decision between two regular rounds.
 	counted bool
 	pair    bool // pair is set if the group had only two members then.
 	early   bool // early is set if this leader had proposed the group's first view, and it was not decided yet.
-	asked   control.Bitmap
-	heard   control.Bitmap
-	vouched control.Bitmap // vouched holds the paused VMs whose physical hosts answered on their behalf.
+	asked   rules.Bitmap
+	heard   rules.Bitmap
+	vouched rules.Bitmap // vouched holds the paused VMs whose physical hosts answered on their behalf.
 }
 
 // probeRound records one round of probes that a follower sent after its leader fell silent. Indirect probes to members
 // that missed the previous round count as part of it.
 type probeRound struct {
-	sent  control.Time
-	asked control.Bitmap
+	sent  rules.Time
+	asked rules.Bitmap
 }
 
 // ballotRecord records what really happened under one ballot of a leader or candidate, and to the probes that preceded
 // it. It is built independently of the tally, so that the checker can verify the daemon's evidence for a removal (G5).
 type ballotRecord struct {
-	ballot        control.Ballot
-	previous      control.Ballot // previous is the ballot of the leader that this host followed before.
-	lastBeatAt    control.Time   // lastBeatAt is when this host accepted the last heartbeat of that leader.
-	lastRound     uint64         // lastRound is the number of the latest round.
-	lastCountedAt control.Time   // lastCountedAt is when the latest counted round was sent.
+	ballot        rules.Ballot
+	previous      rules.Ballot // previous is the ballot of the leader that this host followed before.
+	lastBeatAt    rules.Time   // lastBeatAt is when this host accepted the last heartbeat of that leader.
+	lastRound     uint64       // lastRound is the number of the latest round.
+	lastCountedAt rules.Time   // lastCountedAt is when the latest counted round was sent.
 	rounds        [roundsKept]round
-	promised      control.Bitmap // promised holds the slots whose promise or refusal has arrived.
-	seq           uint64         // seq is the sequence number of the current proposal.
-	carried       int            // carried is the number of rounds that have carried that proposal.
+	promised      rules.Bitmap // promised holds the slots whose promise or refusal has arrived.
+	seq           uint64       // seq is the sequence number of the current proposal.
+	carried       int          // carried is the number of rounds that have carried that proposal.
 
 	probes   [16]probeRound // probes holds the latest probe rounds, newest first.
-	answered [control.Slots]control.Time
+	answered [rules.Slots]rules.Time
 }
 
 // begin resets the record for a new ballot. It keeps the history of probes.
-func (r *ballotRecord) begin(ballot control.Ballot, g *control.Register) {
+func (r *ballotRecord) begin(ballot rules.Ballot, g *rules.Register) {
 	*r = ballotRecord{ballot: ballot, previous: g.BeatBallot, lastBeatAt: g.BeatAt, probes: r.probes, answered: r.answered}
 }
 
 // campaign starts the record of a campaign, unless that campaign is already running. A new campaign can reuse the
 // ballot of an earlier one that no peer heard of, if this host followed another leader in between.
-func (r *ballotRecord) campaign(ballot control.Ballot, g *control.Register) {
+func (r *ballotRecord) campaign(ballot rules.Ballot, g *rules.Register) {
 	if ballot != r.ballot || g.BeatAt > r.lastBeatAt {
 		r.begin(ballot, g)
 	}
 }
 
 // sent records an outgoing request frame.
-func (r *ballotRecord) sent(f *control.Frame, to control.Bitmap, g *control.Register, now control.Time, interval time.Duration) {
+func (r *ballotRecord) sent(f *rules.Frame, to rules.Bitmap, g *rules.Register, now rules.Time, interval time.Duration) {
 	switch f.Kind {
-	case control.KindProbe:
-		if f.Flags&control.FlagRelay == 0 {
+	case rules.KindProbe:
+		if f.Flags&rules.FlagRelay == 0 {
 			copy(r.probes[1:], r.probes[:])
 			r.probes[0] = probeRound{now, to}
 		}
-	case control.KindBeat:
+	case rules.KindBeat:
 		if f.Ballot != r.ballot {
 			r.begin(f.Ballot, g)
 		}
@@ -90,7 +90,7 @@ func (r *ballotRecord) sent(f *control.Frame, to control.Bitmap, g *control.Regi
 }
 
 // carried returns the number of heartbeats that have carried a proposal so far.
-func (w *World) carried(p *control.Proposal) int {
+func (w *World) carried(p *rules.Proposal) int {
 	for _, h := range w.hosts {
 		if h.led.ballot == p.Ballot && h.led.seq == p.Seq {
 			return h.led.carried
@@ -100,16 +100,16 @@ func (w *World) carried(p *control.Proposal) int {
 }
 
 // received records a reply that the tally accepted.
-func (r *ballotRecord) received(reason control.Reason, from uint16, number uint64, now control.Time) {
+func (r *ballotRecord) received(reason rules.Reason, from uint16, number uint64, now rules.Time) {
 	x := &r.rounds[number%roundsKept]
 	switch reason {
-	case control.ReasonEchoTaken, control.ReasonRelayedEcho:
+	case rules.ReasonEchoTaken, rules.ReasonRelayedEcho:
 		if x.number == number {
 			x.heard.Set(from)
 		}
-	case control.ReasonPromiseTaken:
+	case rules.ReasonPromiseTaken:
 		r.promised.Set(from)
-	case control.ReasonAnswerTaken:
+	case rules.ReasonAnswerTaken:
 		// The answer is to a heartbeat. The round field of a probe holds a time and matches no round.
 		if r.answered[from] = now; number != 0 && x.number == number {
 			x.vouched.Set(from)
@@ -125,7 +125,7 @@ func minRoundAge(interval time.Duration) time.Duration { return interval - inter
 // this ballot. A round counts if it followed the decision of the group's first view, addressed m, is old enough, and
 // was answered by another member. The last condition is waived if the group has two members, or had two in that round.
 // If m never replied, the probes that it missed before the election count too.
-func (r *ballotRecord) missed(m, self uint16, two bool, now control.Time, interval time.Duration) (n int, ever bool) {
+func (r *ballotRecord) missed(m, self uint16, two bool, now rules.Time, interval time.Duration) (n int, ever bool) {
 	for i := r.lastRound; i > 0 && r.lastRound-i < roundsKept; i-- {
 		x := &r.rounds[i%roundsKept]
 		if x.number != i {
@@ -155,18 +155,18 @@ func (r *ballotRecord) missedHistory(m, self uint16, k int) (quorate bool) {
 		if age >= r.lastRound || x.early || !x.asked.Has(m) || x.heard.Or(x.vouched).Has(m) {
 			return false
 		}
-		quorate = quorate || age < uint64(k) && control.Quorum(x.heard.Or(control.Of(self)), x.asked.Or(control.Of(self)))
+		quorate = quorate || age < uint64(k) && rules.Quorum(x.heard.Or(rules.Of(self)), x.asked.Or(rules.Of(self)))
 	}
 	return quorate
 }
 
 // answeredLast returns the slots that have replied in each of the last k rounds that count and are old enough.
-func (r *ballotRecord) answeredLast(k int, now control.Time, interval time.Duration) control.Bitmap {
+func (r *ballotRecord) answeredLast(k int, now rules.Time, interval time.Duration) rules.Bitmap {
 	all := r.rounds[r.lastRound%roundsKept].asked
 	for i := r.lastRound; k > 0; i-- {
 		x := &r.rounds[i%roundsKept]
 		if i == 0 || x.number != i {
-			return control.Bitmap{}
+			return rules.Bitmap{}
 		}
 		if x.counted && now.Since(x.sent) >= minRoundAge(interval) {
 			all, k = all.And(x.heard), k-1
@@ -178,7 +178,7 @@ func (r *ballotRecord) answeredLast(k int, now control.Time, interval time.Durat
 // missedProbes returns the number of probe rounds since the previous leader fell silent that m left unanswered while
 // another member answered.
 func (r *ballotRecord) missedProbes(m uint16) (n int) {
-	var last control.Time
+	var last rules.Time
 	for s, at := range r.answered {
 		if s != int(m) && at > last {
 			last = at
@@ -194,15 +194,15 @@ func (r *ballotRecord) missedProbes(m uint16) (n int) {
 
 // checkProposal checks G5 for a view that a daemon has just proposed: a member that answered one of the last k counted
 // rounds must not be removed for silence.
-func (h *host) checkProposal(c *control.Command) {
+func (h *host) checkProposal(c *rules.Command) {
 	if c.Level > 0 {
 		return
 	}
-	gone := h.w.ledger.removedBy(viewKey{groupOf(h.reg), c.Ballot.Generation(), c.Seq}, &control.Proposal{Ballot: c.Ballot, New: c.New, Old: c.Old})
+	gone := h.w.ledger.removedBy(viewKey{groupOf(h.reg), c.Ballot.Generation(), c.Seq}, &rules.Proposal{Ballot: c.Ballot, New: c.New, Old: c.Old})
 	if t := h.tally; t.Away != 0 || t.Ballot != c.Ballot || t.Seq != c.Seq || t.New != c.New {
 		return // The tally refused the command.
 	}
-	if c.Kind != control.CommandBeat || gone.Empty() || h.w.ledger.alreadyProposed(groupOf(h.reg), c) {
+	if c.Kind != rules.CommandBeat || gone.Empty() || h.w.ledger.alreadyProposed(groupOf(h.reg), c) {
 		return
 	}
 	h.noteChance(c, gone)
@@ -214,12 +214,12 @@ func (h *host) checkProposal(c *control.Command) {
 // resignedLeader identifies a leader whose kernel gave up the leadership because its daemon did not respond.
 type resignedLeader struct {
 	groupKey
-	ballot control.Ballot
+	ballot rules.Ballot
 }
 
 // checkAccusations checks the final heartbeat of a resignedLeader. Each member that the heartbeat reports as failed
 // must have missed k rounds.
-func (h *host) checkAccusations(f *control.Frame) {
+func (h *host) checkAccusations(f *rules.Frame) {
 	accused, k := f.Ask.Stale, int(f.Ask.Rounds)
 	voters := f.Ask.New
 	if f.Ask.Committed != f.Ask.Seq {
@@ -231,13 +231,13 @@ func (h *host) checkAccusations(f *control.Frame) {
 		}
 	}
 	if h.w.accused == nil {
-		h.w.accused = map[resignedLeader]control.Bitmap{}
+		h.w.accused = map[resignedLeader]rules.Bitmap{}
 	}
 	h.w.accused[resignedLeader{groupOf(h.reg), f.Ballot}] = accused
 }
 
 // alreadyProposed reports whether any leader has proposed the same members under this sequence number before.
-func (l *ledger) alreadyProposed(of groupKey, c *control.Command) bool {
+func (l *ledger) alreadyProposed(of groupKey, c *rules.Command) bool {
 	for _, members := range l.proposed[viewKey{of, c.Ballot.Generation(), c.Seq}] {
 		if members == c.New {
 			return true
@@ -247,17 +247,17 @@ func (l *ledger) alreadyProposed(of groupKey, c *control.Command) bool {
 }
 
 // checkRemoval checks the evidence for removing slot m. If pair is set, the group had only two members.
-func (h *host) checkRemoval(c *control.Command, m uint16, pair bool) {
+func (h *host) checkRemoval(c *rules.Command, m uint16, pair bool) {
 	if h.w.OnStale && time.Duration(h.tally.Heard[m].AgentAgeMS)*time.Millisecond > h.w.AgentGrace {
 		return // The member's kernel reports that its daemon has been silent for longer than the configured limit.
 	}
-	name, isMember := "slot "+slots(control.Of(m)), false
+	name, isMember := "slot "+slots(rules.Of(m)), false
 	if other := h.routes.To(0, m); other != nil {
 		name = other.name
 		if other.announcedLeave || other.newest != h.tally.Members[m].Expected {
 			return // The member announced that it leaves, or it has a new incarnation.
 		}
-		isMember = other.reg.State == control.RegisterMember && groupOf(other.reg) == groupOf(h.reg)
+		isMember = other.reg.State == rules.RegisterMember && groupOf(other.reg) == groupOf(h.reg)
 	}
 	k, interval := int(c.Beats.Rounds), c.Beats.Interval()
 	n, ever := h.led.missed(m, h.reg.Slot, pair, h.Clock(), interval)
@@ -383,8 +383,8 @@ func (w *World) leader() *host { return w.leaderOf(0, 0) }
 // the highest ballot.
 func (w *World) leaderOf(level uint8, group uint16) *host {
 	var best *host
-	var ballot control.Ballot
-	p := control.SeatAt(level)
+	var ballot rules.Ballot
+	p := rules.SeatAt(level)
 	for _, h := range w.hosts {
 		r := h.kernel.Registers[p]
 		if !h.up || h.daemon.state == daemonDead || r.Group != group || r.Promised.Slot() != r.Slot || best != nil && r.Promised <= ballot {

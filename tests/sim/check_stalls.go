@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -45,7 +45,7 @@ func (r *reach) record(w *World) {
 // electorate is a decided view of a group at any level, with the hosts that hold its slots.
 type electorate struct {
 	level   uint8
-	members control.Bitmap
+	members rules.Bitmap
 	hosts   map[uint16]*host
 }
 
@@ -67,13 +67,13 @@ func (l *ledger) electorateIn(of groupKey, c *decision) electorate {
 // quorumSide returns the side that holds a quorum of the view during the period, or -1 if no side does.
 func (e electorate) quorumSide(p *period) int {
 	for _, side := range p.side {
-		var there control.Bitmap
+		var there rules.Bitmap
 		for slot, h := range e.hosts {
 			if p.side[h.id] == side {
 				there.Set(slot)
 			}
 		}
-		if control.Decides(e.level, there, e.members) {
+		if rules.Decides(e.level, there, e.members) {
 			return side
 		}
 	}
@@ -85,7 +85,7 @@ func (p *period) alone(side int) bool { return !slices.Contains(p.side[side+1:],
 
 // checkStallRemovals applies rule 1 to a proposal. A leader may repeat the proposal of a predecessor without grounds of
 // its own. If it has grounds, they count, because the cluster's view may have lost and regained the group since.
-func (l *ledger) checkStallRemovals(of groupKey, p *control.Proposal, repeated bool) {
+func (l *ledger) checkStallRemovals(of groupKey, p *rules.Proposal, repeated bool) {
 	w, last := l.w, l.last[of]
 	if w.Class != Stalls || last == nil || last.seq >= p.Seq {
 		return
@@ -135,7 +135,7 @@ func (l *ledger) removableIn(last *decision, slot uint16) removable {
 	switch {
 	case last.level == 0:
 		return l.removableNode(top, last, l.rosters[last.proposal.Roster].At(slot))
-	case slot < control.FirstSeat:
+	case slot < rules.FirstSeat:
 		return l.removableGroup(top, groupKey{last.instance, 0, slot})
 	}
 	return removable{}
@@ -146,7 +146,7 @@ func (l *ledger) removableIn(last *decision, slot uint16) removable {
 //
 // A period before the group's last view was decided may also be judged by the view before it, because the leader
 // gathered its evidence under that view.
-func (l *ledger) removableNode(top electorate, last *decision, node *control.Entry) removable {
+func (l *ledger) removableNode(top electorate, last *decision, node *rules.Entry) removable {
 	h := l.w.hostNamed(node.Name)
 	current, previous := l.electorateIn(last.groupKey, last), l.electorateIn(last.groupKey, last.previous)
 	return removable{node.Name, []uint64{node.Incarnation}, func(p *period) bool {

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"slices"
 
-	"rollcall/control"
+	"rollcall/control/record"
 	"rollcall/tests/world"
 	"rollcall/view/hostlist"
 )
@@ -64,7 +64,7 @@ func (w *World) endWait(outcome Outcome) Outcome {
 // partition. One of them must have begun that life, or have proposed it with the votes of a possible majority of the
 // founders. The missing hosts must also be a quorum of its voters.
 func (w *World) mayRunElsewhere(missing []*host) bool {
-	couldRun := func(instance uint32, generation uint16, voters []control.Voter) bool {
+	couldRun := func(instance uint32, generation uint16, voters []record.Voter) bool {
 		return w.isLaterLife(instance, generation) && w.areQuorum(missing, voters)
 	}
 	for _, h := range w.ranked[:w.Founders] {
@@ -91,7 +91,7 @@ func (w *World) isLaterLife(instance uint32, generation uint16) bool {
 }
 
 // areQuorum reports whether the hosts are more than half of the voters, or exactly half including the first voter.
-func (w *World) areQuorum(hosts []*host, voters []control.Voter) bool {
+func (w *World) areQuorum(hosts []*host, voters []record.Voter) bool {
 	names := slices.DeleteFunc(namesOf(voters), func(name string) bool { return !slices.Contains(hosts, w.hostNamed(name)) })
 	if 2*len(names) == len(voters) {
 		return len(voters) > 0 && slices.Contains(names, voters[0].Name)
@@ -100,10 +100,10 @@ func (w *World) areQuorum(hosts []*host, voters []control.Voter) bool {
 }
 
 // mayHaveMajority reports whether a majority of the founders has either stored the vote or is missing.
-func (w *World) mayHaveMajority(vote control.FoundVote, missing []*host) bool {
+func (w *World) mayHaveMajority(vote record.FoundVote, missing []*host) bool {
 	count := 0
 	for _, h := range w.ranked[:w.Founders] {
-		hasVoted := slices.ContainsFunc(h.record().Votes, func(v control.FoundVote) bool { return reflect.DeepEqual(v, vote) })
+		hasVoted := slices.ContainsFunc(h.record().Votes, func(v record.FoundVote) bool { return reflect.DeepEqual(v, vote) })
 		if hasVoted || slices.Contains(missing, h) {
 			count++
 		}

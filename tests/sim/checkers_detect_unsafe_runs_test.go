@@ -5,7 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -13,7 +15,7 @@ import (
 
 // corruption alters the input or output of a daemon's step. The tests in this file use corruptions to verify that the
 // checkers can fail.
-type corruption = func(h *host, in *control.HostInput, out *control.HostOutput)
+type corruption = func(h *host, in *protocol.HostInput, out *protocol.HostOutput)
 
 // runCorrupted runs a group in which every daemon is corrupted, and returns the violation that the checkers find.
 func runCorrupted(only string, corrupt corruption) *Violation {
@@ -30,26 +32,26 @@ func TestCheckersDetectCorruptDaemons(t *testing.T) {
 		name, guarantee, want string
 		corrupt               corruption
 	}{
-		{"a view that omits a member", "G1", "the decided members are", func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		{"a view that omits a member", "G1", "the decided members are", func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 			if out.Group != nil && len(out.Group.Members) > 3 {
 				v := *out.Group
 				v.Members = v.Members[1:]
 				out.Group = &v
 			}
 		}},
-		{"an undecided view", "G1", "not decided", func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		{"an undecided view", "G1", "not decided", func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 			if out.Group != nil && len(out.Group.Members) > 3 {
 				v := *out.Group
 				v.Epoch++
 				out.Group = &v
 			}
 		}},
-		{"two values for one sequence number", "G1", "two proposals", func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		{"two values for one sequence number", "G1", "two proposals", func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 			for _, c := range out.Commands {
-				if c.Kind != control.CommandBeat || c.New.Len() < 5 || c.Beats.Committed != c.Seq {
+				if c.Kind != rules.CommandBeat || c.New.Len() < 5 || c.Beats.Committed != c.Seq {
 					continue
 				}
-				self := control.Of(c.Ballot.Slot())
+				self := rules.Of(c.Ballot.Slot())
 				c.Seq, c.Now = c.Seq+1, 1
 				other := c
 				c.New, c.Old = self, self
@@ -57,9 +59,9 @@ func TestCheckersDetectCorruptDaemons(t *testing.T) {
 			}
 		}},
 		{"an old view published again", "G2", "after", republishFirstView()},
-		{"a view whose anchor was never decided", "G3", "not an earlier view", func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		{"a view whose anchor was never decided", "G3", "not an earlier view", func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 			for i := range out.Commands {
-				if c := &out.Commands[i]; c.Kind == control.CommandBeat && c.Seq > 1 && c.Old.Len() > 1 {
+				if c := &out.Commands[i]; c.Kind == rules.CommandBeat && c.Seq > 1 && c.Old.Len() > 1 {
 					c.Old.Clear(c.Old.First())
 				}
 			}
@@ -67,14 +69,14 @@ func TestCheckersDetectCorruptDaemons(t *testing.T) {
 		{"a live member removed", "G5", "missed rounds", removeLiveMember()},
 		{"a member removed during its lease", "G4", "lease", removeLiveMember()},
 		{"a daemon in a busy loop", "contract", "stepped",
-			func(h *host, _ *control.HostInput, _ *control.HostOutput) { h.daemon.stepRequested = true }},
-		{"a message of an unknown kind", "contract", "not valid", func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+			func(h *host, _ *protocol.HostInput, _ *protocol.HostOutput) { h.daemon.stepRequested = true }},
+		{"a message of an unknown kind", "contract", "not valid", func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 			for i := range out.Messages {
 				out.Messages[i].Message.Kind = "gossip"
 			}
 		}},
 		{"a daemon that modifies its input", "contract", "wrote to the register",
-			func(_ *host, in *control.HostInput, _ *control.HostOutput) { in.Registers[0].Promised++ }},
+			func(_ *host, in *protocol.HostInput, _ *protocol.HostOutput) { in.Registers[0].Promised++ }},
 	} {
 		v := runCorrupted(c.guarantee, c.corrupt)
 		if v == nil || v.Guarantee != c.guarantee || !strings.Contains(v.What, c.want) {
@@ -86,18 +88,18 @@ func TestCheckersDetectCorruptDaemons(t *testing.T) {
 // removeLiveMember proposes a view without the highest member, although there is no evidence against it.
 func removeLiveMember() corruption {
 	type proposed struct {
-		last  control.Command
+		last  rules.Command
 		steps int
 	}
 	by := map[*host]*proposed{}
-	return func(h *host, in *control.HostInput, out *control.HostOutput) {
+	return func(h *host, in *protocol.HostInput, out *protocol.HostOutput) {
 		p := by[h]
 		if p == nil {
 			p = new(proposed)
 			by[h] = p
 		}
 		for _, c := range out.Commands {
-			if c.Kind == control.CommandBeat && c.Beats.Committed == c.Seq && c.New.Len() >= 5 {
+			if c.Kind == rules.CommandBeat && c.Beats.Committed == c.Seq && c.New.Len() >= 5 {
 				*p = proposed{last: c}
 			}
 		}
@@ -114,7 +116,7 @@ func removeLiveMember() corruption {
 // republishFirstView publishes the first view again after a later one.
 func republishFirstView() corruption {
 	shown := map[*host][]*view.View{}
-	return func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	return func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		switch all := shown[h]; {
 		case out.Group != nil:
 			shown[h] = append(all, out.Group)
@@ -127,10 +129,10 @@ func republishFirstView() corruption {
 // TestCheckerDetectsRegisterRollback checks that a register which forgets a promise, a vote or a decision violates G9.
 func TestCheckerDetectsRegisterRollback(t *testing.T) {
 	s := startGroup(t, 3, 3)
-	for _, forget := range []func(r *control.Register){
-		func(r *control.Register) { r.Promised-- },
-		func(r *control.Register) { r.Accepted.Seq-- },
-		func(r *control.Register) { r.Committed.Seq-- },
+	for _, forget := range []func(r *rules.Register){
+		func(r *rules.Register) { r.Promised-- },
+		func(r *rules.Register) { r.Accepted.Seq-- },
+		func(r *rules.Register) { r.Committed.Seq-- },
 	} {
 		h := s.hosts[1]
 		before, kept := h.marks(0), *h.reg
@@ -146,9 +148,9 @@ func TestCheckerDetectsRegisterRollback(t *testing.T) {
 // TestCheckerDetectsRecordRollback checks that a founder which writes an older record violates G9.
 func TestCheckerDetectsRecordRollback(t *testing.T) {
 	s := startGroup(t, 3, 3)
-	known := control.InstanceRecord{Instance: 2, Epoch: 5, Closed: true}
+	known := record.InstanceRecord{Instance: 2, Epoch: 5, Closed: true}
 	s.hosts[0].daemon.recordOfJoin = false // Recording the shutdown does the same.
-	for _, less := range []control.InstanceRecord{{Instance: 1, Epoch: 9}, {Instance: 2, Epoch: 4, Closed: true}, {Instance: 2, Epoch: 5}} {
+	for _, less := range []record.InstanceRecord{{Instance: 1, Epoch: 9}, {Instance: 2, Epoch: 4, Closed: true}, {Instance: 2, Epoch: 5}} {
 		s.hosts[0].checkRecord(&known, &less)
 		if v := s.takeViolation(); v == nil || v.Guarantee != "G9" {
 			t.Errorf("%+v: %v", less, v)
@@ -171,16 +173,16 @@ func TestCheckerDetectsOldInstance(t *testing.T) {
 
 // TestCheckerDetectsUnsafeLeases disables the rules that make leases safe, and expects random runs to violate G3 or G4.
 func TestCheckerDetectsUnsafeLeases(t *testing.T) {
-	for name, breakRule := range map[string]func(h *host, f *control.Frame){
-		"prepares are never refused": func(h *host, f *control.Frame) {
-			if f.Kind == control.KindPrepare {
-				f.Flags, f.Ask.Prior = control.FlagHandOver, h.reg.Promised
+	for name, breakRule := range map[string]func(h *host, f *rules.Frame){
+		"prepares are never refused": func(h *host, f *rules.Frame) {
+			if f.Kind == rules.KindPrepare {
+				f.Flags, f.Ask.Prior = rules.FlagHandOver, h.reg.Promised
 			}
 		},
-		"leases start at the unconfirmed heartbeat": func(h *host, f *control.Frame) {
-			if f.Kind == control.KindBeat && f.Ballot == h.reg.BeatBallot && f.Ask.New.Has(h.reg.Slot) {
+		"leases start at the unconfirmed heartbeat": func(h *host, f *rules.Frame) {
+			if f.Kind == rules.KindBeat && f.Ballot == h.reg.BeatBallot && f.Ask.New.Has(h.reg.Slot) {
 				f.Ask.Heard1.Set(h.reg.Slot)
-				h.reg.Echoed[0] = control.Echoed{Round: f.Round - 1, At: h.Clock()}
+				h.reg.Echoed[0] = rules.Echoed{Round: f.Round - 1, At: h.Clock()}
 			}
 		},
 	} {
@@ -215,15 +217,15 @@ func TestCheckersDetectCorruptEpochs(t *testing.T) {
 		then                  func(w scenario)
 	}{
 		{"an undecided epoch", "G1", "which is not decided", corruptView(func(g *view.Group) { g.Seq++ }), nil},
-		{"two views for one epoch", "G1", "a different view for epoch", func(h *host, in *control.HostInput, out *control.HostOutput) {
+		{"two views for one epoch", "G1", "a different view for epoch", func(h *host, in *protocol.HostInput, out *protocol.HostOutput) {
 			if h.id == 1 {
 				corruptView(func(g *view.Group) { g.Below, g.Digest = g.Below[1:], g.Digest+1 })(h, in, out)
 			}
 		}, nil},
 		{"an old epoch published again", "G2", "back to", republishFirstEpoch(), crashMember},
-		{"two values for one sequence number", "G1", "has two proposals", func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		{"two values for one sequence number", "G1", "has two proposals", func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 			for _, c := range out.Commands {
-				if c.Kind == control.CommandBeat && c.Level == 1 && c.Beats.Committed < c.Seq {
+				if c.Kind == rules.CommandBeat && c.Level == 1 && c.Beats.Committed < c.Seq {
 					h.w.Loss = 0.5 // Some members must receive only the second proposal.
 					c.Beats.Digest++
 					out.Commands = append(out.Commands, c)
@@ -231,16 +233,16 @@ func TestCheckersDetectCorruptEpochs(t *testing.T) {
 				}
 			}
 		}, nil},
-		{"an epoch whose anchor was never decided", "G3", "not an earlier view", func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		{"an epoch whose anchor was never decided", "G3", "not an earlier view", func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 			for i := range out.Commands {
-				if c := &out.Commands[i]; c.Kind == control.CommandBeat && c.Level == 1 && c.Beats.Committed < c.Seq && c.Seq > 3 {
-					c.Old = c.New.Minus(control.Of(c.New.First()))
+				if c := &out.Commands[i]; c.Kind == rules.CommandBeat && c.Level == 1 && c.Beats.Committed < c.Seq && c.Seq > 3 {
+					c.Old = c.New.Minus(rules.Of(c.New.First()))
 				}
 			}
 		}, crashMember},
 		{"a second instance during the leases of the first", "G3", "has a valid view of {Instance:1 Generation:1}", nil, forgeShutdown},
 		{"two instances that decide", "G3", "while {Instance:2 Generation:1} is active",
-			func(h *host, _ *control.HostInput, out *control.HostOutput) {
+			func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 				for i := range out.Commands {
 					out.Commands[i].Beats.LeaseUS = 0
 				}
@@ -263,7 +265,7 @@ func TestCheckersDetectCorruptEpochs(t *testing.T) {
 }
 
 func corruptView(corrupt func(g *view.Group)) corruption {
-	return func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+	return func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		if out.View == nil || len(out.View.Top.Below) < 2 {
 			return
 		}
@@ -277,7 +279,7 @@ func corruptView(corrupt func(g *view.Group)) corruption {
 // republishFirstEpoch publishes the first epoch again after a later one.
 func republishFirstEpoch() corruption {
 	shown := map[*host]*view.ClusterView{}
-	return func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	return func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		switch first := shown[h]; {
 		case out.View != nil && first == nil:
 			shown[h] = out.View
@@ -310,7 +312,7 @@ func cutGroupWithLongLeases(w scenario) {
 	root := w.leaderOf(1, 0)
 	group := w.hostsIn((root.group + 1) % 5)
 	w.partition(group...)
-	w.afterDecision = func(level uint8, _ control.Proposal) {
+	w.afterDecision = func(level uint8, _ rules.Proposal) {
 		for _, h := range group {
 			if level == 1 {
 				h.reg.LeaseUntil, h.reg.UpperUntil = h.Clock().Add(time.Hour), h.Clock().Add(time.Hour)
@@ -357,10 +359,10 @@ func TestCheckersDetectBrokenHierarchy(t *testing.T) {
 
 // countLeaderVotes makes the root count the votes of all slots instead of only those of the seats.
 func countLeaderVotes(w scenario) {
-	w.afterReply = func(h *host, p control.Place) {
+	w.afterReply = func(h *host, p rules.Place) {
 		if t := h.kernel.Tallies[p.Level()]; p.Level() == 1 && t.Quorate == 0 && 2*t.Votes.And(t.New).Len() > t.New.Len() {
 			t.Quorate = t.Round
-			h.kernel.Wakes[p] |= control.WakeQuorum
+			h.kernel.Wakes[p] |= rules.WakeQuorum
 		}
 	}
 }
@@ -372,7 +374,7 @@ func cutOffVoters(w scenario) {
 	for g := range w.Groups {
 		seated := false
 		for _, h := range w.hostsIn(uint16(g)) {
-			seated = seated || h.kernel.Registers[3].State != control.RegisterVacant
+			seated = seated || h.kernel.Registers[3].State != rules.RegisterVacant
 		}
 		if uint16(g) != root.group && seated && len(away) < 4*w.Hosts/len(w.Groups) {
 			away = append(away, w.hostsIn(uint16(g))...)
@@ -390,10 +392,10 @@ func cutOffVoters(w scenario) {
 // reuseEpoch makes a newly elected root propose a different view under the last decided number.
 func reuseEpoch(w scenario) {
 	before := w.leaderOf(1, 0).kernel.Registers[3].Promised
-	w.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+	w.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for i := range out.Commands {
 			c := &out.Commands[i]
-			if c.Kind == control.CommandBeat && c.Level == 1 && c.Ballot > before && c.Beats.Committed == c.Seq {
+			if c.Kind == rules.CommandBeat && c.Level == 1 && c.Ballot > before && c.Beats.Committed == c.Seq {
 				c.New.Clear(c.New.First())
 				c.Beats.Committed, c.Beats.Epoch, c.Beats.Digest = c.Seq-1, c.Seq-1, c.Beats.Digest+1
 			}
@@ -407,17 +409,17 @@ func rootDies(w scenario) { w.leaderOf(1, 0).powerOff() }
 func reformWithoutRoot(w scenario) {
 	root := w.leaderOf(1, 0)
 	group, done := (root.group+1)%3, map[*host]bool{}
-	w.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	w.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		r := h.reg
-		if h.group != group || r.State != control.RegisterMember || done[h] || h.Clock().Since(r.BeatAt) < 3*r.Calm() {
+		if h.group != group || r.State != rules.RegisterMember || done[h] || h.Clock().Since(r.BeatAt) < 3*r.Calm() {
 			return
 		}
 		done[h] = true
-		self := control.Of(r.Slot)
-		out.Commands = append(out.Commands, control.Command{
-			Kind: control.CommandBeat, Now: 1, Ballot: control.NewBallot(r.Promised.Generation()+1, 1, r.Slot),
+		self := rules.Of(r.Slot)
+		out.Commands = append(out.Commands, rules.Command{
+			Kind: rules.CommandBeat, Now: 1, Ballot: rules.NewBallot(r.Promised.Generation()+1, 1, r.Slot),
 			Seq: r.Accepted.Seq + 1, New: self, Old: self,
-			Beats: control.Beats{
+			Beats: rules.Beats{
 				Committed: r.Accepted.Seq, Digest: uint64(h.id + 1), Roster: r.Accepted.Roster, GraceNS: uint64(time.Minute),
 				IntervalUS: r.IntervalUS, LeaseUS: r.LeaseUS, Rounds: r.Rounds, Upper: 1,
 			},
@@ -440,10 +442,10 @@ func halfGroupDies(w scenario) {
 // TestCheckerDetectsMessageLoop makes the daemons answer their first messages, and then each such answer.
 func TestCheckerDetectsMessageLoop(t *testing.T) {
 	o := defaults(1)
-	o.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
-		if m := in.Message; m != nil && (h.daemon.steps < 10 || m.Kind == control.MessageReadmit) {
-			reply := control.Message{Kind: control.MessageReadmit, Cluster: m.Cluster, From: h.peer, Name: h.name}
-			out.Messages = append(out.Messages, control.Envelope{To: m.From.RPC, Message: reply})
+	o.afterStep = func(h *host, in *protocol.HostInput, out *protocol.HostOutput) {
+		if m := in.Message; m != nil && (h.daemon.steps < 10 || m.Kind == protocol.MessageReadmit) {
+			reply := protocol.Message{Kind: protocol.MessageReadmit, Cluster: m.Cluster, From: h.peer, Name: h.name}
+			out.Messages = append(out.Messages, protocol.Envelope{To: m.From.RPC, Message: reply})
 		}
 	}
 	if v := Run(o, nil).Violation; v == nil || v.Guarantee != "G15" {

@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // The tests in this file verify that the checker of G11 excuses no more than noteChance describes. They isolate a
@@ -78,7 +79,7 @@ func TestChanceExcusesNoRebootedMember(t *testing.T) {
 func TestChanceExcusesNoVacantRegister(t *testing.T) {
 	s := startPartOfGroup(t, 3)
 	first, late := s.hosts[0], s.hosts[3:]
-	first.command(control.OrderResign, 0)
+	first.command(protocol.OrderResign, 0)
 	s.expect("another node leads", func() bool { return s.leader() != nil && s.leader() != first })
 	s.expectNoDecision(50)
 	s.leader().link = barelyLossy
@@ -100,9 +101,9 @@ func TestChanceExcusesNoLaterRemoval(t *testing.T) {
 	incarnation := member.reg.Incarnation
 	s.damageLeader(0, barelyLossy)
 	s.isolate(member.id, true)
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for _, c := range out.Commands {
-			if h == lead && c.Kind == control.CommandBeat && !c.New.Has(member.reg.Slot) {
+			if h == lead && c.Kind == rules.CommandBeat && !c.New.Has(member.reg.Slot) {
 				s.partition(lead)
 			}
 		}

@@ -4,7 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks how the simulator judges progress (G8), and how it reports the outcome of a run.
@@ -17,8 +18,8 @@ func TestCheckerDetectsLackOfProgress(t *testing.T) {
 	if r := Run(o, nil); r.Outcome != Passed {
 		t.Errorf("without corruption: %s, %v", r.Outcome, r.Violation)
 	}
-	o.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
-		out.Frames = slices.DeleteFunc(out.Frames, func(f control.Outgoing) bool { return f.Frame.Kind == control.KindPrepare })
+	o.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+		out.Frames = slices.DeleteFunc(out.Frames, func(f rules.Outgoing) bool { return f.Frame.Kind == rules.KindPrepare })
 	}
 	if r := Run(o, nil); r.Outcome != Liveness {
 		t.Errorf("%s, %v", r.Outcome, r.Violation)
@@ -51,13 +52,13 @@ func TestOutcomes(t *testing.T) {
 	}
 	finds := func(guarantee string) Options {
 		o := plain()
-		o.beforeRequest = func(h *host, _ *control.Frame) { h.w.fail(guarantee, "injected by the test") }
+		o.beforeRequest = func(h *host, _ *rules.Frame) { h.w.fail(guarantee, "injected by the test") }
 		return o
 	}
 	panics := func(only string) Options {
 		o := plain()
 		o.Only = only
-		o.afterStep = func(_ *host, in *control.HostInput, _ *control.HostOutput) {
+		o.afterStep = func(_ *host, in *protocol.HostInput, _ *protocol.HostOutput) {
 			if in.Registers[0].Committed.Seq > 0 {
 				panic("broken")
 			}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // This file checks that the checkers reject slow and needless removals, and accept justified ones (G5 to G7, G11, G12).
@@ -39,13 +39,13 @@ func TestCheckerDetectsSlowRemovals(t *testing.T) {
 func TestCheckerCountsProbes(t *testing.T) {
 	const silent, witness, stranger = 4, 7, 9
 	var r ballotRecord
-	direct, relayed := control.Frame{Kind: control.KindProbe}, control.Frame{Kind: control.KindProbe, Flags: control.FlagRelay}
-	for at := control.Time(1); at <= 3; at++ {
-		r.sent(&direct, control.Of(silent).Or(control.Of(witness)), new(control.Register), 2*at, 0)
+	direct, relayed := rules.Frame{Kind: rules.KindProbe}, rules.Frame{Kind: rules.KindProbe, Flags: rules.FlagRelay}
+	for at := rules.Time(1); at <= 3; at++ {
+		r.sent(&direct, rules.Of(silent).Or(rules.Of(witness)), new(rules.Register), 2*at, 0)
 		for range 2 * len(r.probes) {
-			r.sent(&relayed, control.Of(witness), new(control.Register), 2*at, 0)
+			r.sent(&relayed, rules.Of(witness), new(rules.Register), 2*at, 0)
 		}
-		r.received(control.ReasonAnswerTaken, witness, 0, 2*at+1)
+		r.received(rules.ReasonAnswerTaken, witness, 0, 2*at+1)
 	}
 	for m, want := range map[uint16]int{silent: 3, witness: 0, stranger: 0} {
 		if n := r.missedProbes(m); n != want {
@@ -58,12 +58,12 @@ func TestCheckerCountsProbes(t *testing.T) {
 // next daemon follows another leader and then campaigns with the same ballot. The checker must start a new record,
 // because members which that leader reported as failed may be removed.
 func TestCheckerSeparatesCampaignsWithOneBallot(t *testing.T) {
-	first, second := control.NewBallot(1, 43, 3), control.NewBallot(1, 44, 2)
-	own := control.NewBallot(1, 45, 8)
-	g := control.Register{BeatBallot: first, BeatAt: 100}
+	first, second := rules.NewBallot(1, 43, 3), rules.NewBallot(1, 44, 2)
+	own := rules.NewBallot(1, 45, 8)
+	g := rules.Register{BeatBallot: first, BeatAt: 100}
 	var r ballotRecord
 	r.campaign(own, &g)
-	r.received(control.ReasonPromiseTaken, 5, 0, 110)
+	r.received(rules.ReasonPromiseTaken, 5, 0, 110)
 	if r.campaign(own, &g); !r.promised.Has(5) {
 		t.Error("a repeated prepare started a new campaign")
 	}
@@ -86,10 +86,10 @@ func checkRemovalAfter(t *testing.T, rounds uint64, describe func(*round)) bool 
 	h.led = ballotRecord{ballot: h.led.ballot, lastRound: rounds}
 	for i := uint64(1); i <= rounds; i++ {
 		x := &h.led.rounds[i]
-		*x = round{number: i, sent: h.Clock().Add(-s.Interval), counted: true, asked: control.Of(0, 1, 2, 3, 4)}
+		*x = round{number: i, sent: h.Clock().Add(-s.Interval), counted: true, asked: rules.Of(0, 1, 2, 3, 4)}
 		describe(x)
 	}
-	h.checkRemoval(&control.Command{Ballot: h.led.ballot, Beats: h.tally.Beats}, 4, false)
+	h.checkRemoval(&rules.Command{Ballot: h.led.ballot, Beats: h.tally.Beats}, 4, false)
 	accepted := s.failure == nil
 	s.failure = nil
 	return accepted
@@ -98,7 +98,7 @@ func checkRemovalAfter(t *testing.T, rounds uint64, describe func(*round)) bool 
 // TestCheckerRejectsRemovalWithoutQuorum checks that 64 missed rounds are no evidence without a recent quorum.
 func TestCheckerRejectsRemovalWithoutQuorum(t *testing.T) {
 	if checkRemovalAfter(t, 70, func(x *round) {
-		if x.heard = control.Of(0); x.number == 1 {
+		if x.heard = rules.Of(0); x.number == 1 {
 			x.heard.Set(1)
 		}
 	}) {
@@ -163,7 +163,7 @@ func TestStallCheckerIgnoresViewOfEarlierGeneration(t *testing.T) {
 	for later, want := range []bool{true, false} {
 		last := *previous
 		last.previous, last.seq, last.generation = previous, last.seq+1, last.generation+uint16(later)
-		last.proposal.New = control.Of(group[0].reg.Slot)
+		last.proposal.New = rules.Of(group[0].reg.Slot)
 		l.last[of] = &last
 		if got := l.removableGroup(top, of).unreachable(stall); got != want {
 			t.Errorf("in generation %d, the checker allows the removal of the group: %v, want %v", last.generation, got, want)
@@ -185,7 +185,7 @@ func TestStallCheckerCountsViewOnlySinceItsAcceptance(t *testing.T) {
 		t.Fatal("invalid test setup: the group had no quorum")
 	}
 	accepted := &members[1].reg.Accepted
-	accepted.Seq, accepted.New = accepted.Seq+1, control.Of(0, 1)
+	accepted.Seq, accepted.New = accepted.Seq+1, rules.Of(0, 1)
 	if s.reach.whyKeep(s.World, group) == "" {
 		t.Error("a view that was accepted after the stall justifies the removal of a group that always had a quorum")
 	}

@@ -8,7 +8,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks how the simulator judges a core that waits for missing hosts.
@@ -43,7 +44,7 @@ func TestWaitMustEndWhenHostsReturn(t *testing.T) {
 	for _, seed := range []uint64{10828848572672, 178860611742156} { // The first wait is excused, and the second counted.
 		o := countingWaits(drawMoments)(seed)
 		hostsAreBack := false
-		o.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		o.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 			if hostsAreBack {
 				out.Messages = nil
 			}
@@ -109,9 +110,9 @@ func (s scenario) judge(core []*host, overlapped bool) Result {
 func waitingForLeader(t *testing.T) (scenario, []*host) {
 	s := startGroup(t, 5, 3)
 	old := s.leader()
-	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		if !old.up {
-			out.Frames = slices.DeleteFunc(out.Frames, func(f control.Outgoing) bool { return f.Frame.Kind == control.KindPrepare })
+			out.Frames = slices.DeleteFunc(out.Frames, func(f rules.Outgoing) bool { return f.Frame.Kind == rules.KindPrepare })
 		}
 	}
 	old.powerOff()

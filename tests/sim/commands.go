@@ -3,43 +3,43 @@ package sim
 import (
 	"errors"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
-// This file is the daemon's API. An operator's command reaches the protocol only if control.CommandCheck accepts it.
+// This file is the daemon's API. An operator's command reaches the protocol only if protocol.CommandCheck accepts it.
 
 var errNoDaemon = errors.New("no daemon is running")
 
 // submit checks a command as the daemon's API does. It passes the command on, or returns why it was refused.
 // untilStart means that a leave command does not create left.json.
-func (h *host) submit(in control.HostInput, untilStart bool) error {
+func (h *host) submit(in protocol.HostInput, untilStart bool) error {
 	if h.daemon.state == daemonDead {
 		return errNoDaemon
 	}
 	status := h.daemon.Status(h.Clock(), h.registers())
-	check := control.CommandCheck{
+	check := protocol.CommandCheck{
 		Status: &status, Register: h.reg, Now: h.Clock(), HasGroups: h.w.Top > 0, StaysOut: h.staysOut, UntilStart: untilStart,
 	}
 	if err := check.Refusal(&in); err != nil {
 		h.w.tracef(h.id, "refused", "%d: %v", in.Order, err)
 		return err
 	}
-	if in.Order == control.OrderLeave && !untilStart || in.Order == control.OrderJoin {
-		h.staysOut = in.Order == control.OrderLeave
+	if in.Order == protocol.OrderLeave && !untilStart || in.Order == protocol.OrderJoin {
+		h.staysOut = in.Order == protocol.OrderLeave
 	}
 	h.deliverCommand(in)
 	return nil
 }
 
 // deliverCommand passes a command to the daemon's next step without a check.
-func (h *host) deliverCommand(in control.HostInput) {
+func (h *host) deliverCommand(in protocol.HostInput) {
 	h.w.tracef(h.id, "order", "%d", in.Order)
 	switch in.Order {
-	case control.OrderLeave:
+	case protocol.OrderLeave:
 		h.leaving, h.announcedLeave = true, true
-	case control.OrderJoin:
+	case protocol.OrderJoin:
 		h.leaving = false
-	case control.OrderShutdown:
+	case protocol.OrderShutdown:
 		h.w.hadShutdown = true
 	}
 	a := &h.daemon
@@ -48,24 +48,24 @@ func (h *host) deliverCommand(in control.HostInput) {
 }
 
 // command gives a command that a running daemon must accept. A leave lasts until the daemon's next start.
-func (h *host) command(o control.Order, abandon uint32) {
-	h.mustAccept(control.HostInput{Order: o, Abandon: abandon})
+func (h *host) command(o protocol.Order, abandon uint32) {
+	h.mustAccept(protocol.HostInput{Order: o, Abandon: abandon})
 }
 
 // mustAccept fails the run if a running daemon refuses the command, because a script would then test nothing.
-func (h *host) mustAccept(in control.HostInput) {
+func (h *host) mustAccept(in protocol.HostInput) {
 	if err := h.submit(in, true); err != nil && !errors.Is(err, errNoDaemon) {
 		h.w.fail("contract", "%s refuses command %d: %v", h.name, in.Order, err)
 	}
 }
 
 // tryCommand gives a command that the daemon may refuse. The trace shows a refusal.
-func (h *host) tryCommand(in control.HostInput) { _ = h.submit(in, true) }
+func (h *host) tryCommand(in protocol.HostInput) { _ = h.submit(in, true) }
 
 // try is tryCommand for a command without arguments.
-func (h *host) try(o control.Order) { h.tryCommand(control.HostInput{Order: o}) }
+func (h *host) try(o protocol.Order) { h.tryCommand(protocol.HostInput{Order: o}) }
 
 // tryLeave asks the node to leave until its daemon starts again, or else until an operator tells it to join.
 func (h *host) tryLeave(untilStart bool) {
-	_ = h.submit(control.HostInput{Order: control.OrderLeave}, untilStart)
+	_ = h.submit(protocol.HostInput{Order: protocol.OrderLeave}, untilStart)
 }

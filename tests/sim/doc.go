@@ -7,7 +7,7 @@
 // (world.Life).
 //
 // A simulated host has a clock with its own rate and offset, a kernel, a daemon and a disk. The kernel is a
-// control.Kernel, which answers frames immediately regardless of the daemon's state. The daemon is a control.Host. It
+// rules.Kernel, which answers frames immediately regardless of the daemon's state. The daemon is a control.Host. It
 // steps at its deadlines and when the kernel wakes it, with a small scheduling delay. The daemon can be starved,
 // stopped, killed and restarted, even between two parts of one output, and the host can lose power. The network drops,
 // duplicates, delays, reorders and blocks frames and messages.

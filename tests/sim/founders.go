@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 )
 
 // This file plays an administrator who changes the founders without giving every node the new file, reuses hosts of
@@ -17,7 +19,7 @@ type administration struct {
 	// files lists the founders of each configuration file that has been replaced.
 	files [][]*host
 	// identity is the cluster's identity, from the first record that has one.
-	identity control.Identity
+	identity record.Identity
 }
 
 // drawFounders returns the options of a run in which the list of founders changes during other faults.
@@ -131,7 +133,7 @@ func (w *World) changeFounders(r *rand.Rand, updated []*host) {
 func (h *host) knowsCluster() bool {
 	r := h.record()
 	if h.lastFounders.Identity() != 0 {
-		r = control.InstanceRecord{Founders: h.lastFounders}
+		r = record.InstanceRecord{Founders: h.lastFounders}
 	} else if h.isCopy || r.Owner.Copied || r.Owner.Node != h.name {
 		return false
 	}
@@ -186,18 +188,18 @@ func (h *host) dropForeignRecord() {
 // name, or an older release, whose record has no identity. A founder cannot tell the latter from its own record.
 func (h *host) pilotRecord(r *rand.Rand) []byte {
 	instance := 1 + r.Uint32N(4)
-	pilot := control.InstanceRecord{
+	pilot := record.InstanceRecord{
 		Instance: instance, Generation: 1, Epoch: 1 + r.Uint64N(500), Settled: true, Closed: r.IntN(2) == 0, Tried: instance, TriedGeneration: 1,
 	}
 	names := pick(r, []string{h.name}, []string{h.name, "pilot1", "pilot2"})
 	for _, name := range names {
-		pilot.Voters = append(pilot.Voters, control.Voter{Name: name, RPC: name + ":7746"})
+		pilot.Voters = append(pilot.Voters, record.Voter{Name: name, RPC: name + ":7746"})
 		h.w.formerAddresses = append(h.w.formerAddresses, name+":7746")
 	}
 	if h.wasEverFounder() || r.IntN(3) != 0 {
-		pilot.Founders = control.FounderList{Drawn: control.Identity(r.Uint64() | 1), Names: names}
+		pilot.Founders = record.FounderList{Drawn: record.Identity(r.Uint64() | 1), Names: names}
 		pilot.Founders.Version.Instance = 1
-		pilot.Owner = control.Owner{Cluster: pick(r, "pilot", clusterName), Node: h.name}
+		pilot.Owner = record.Owner{Cluster: pick(r, "pilot", clusterName), Node: h.name}
 	}
 	text, _ := json.Marshal(&pilot) // A struct of plain fields always encodes.
 	return text
@@ -230,7 +232,7 @@ func (w *World) administer(h *host, m Injection) {
 }
 
 // recall reads state_dir into a configuration as a starting daemon does. A founder then rewrites its record.
-func (h *host) recall(c *control.Config) {
+func (h *host) recall(c *protocol.Config) {
 	c.Record, c.LastFounders = h.record(), h.lastFounders
 	c.Record.Owner.Copied = c.Record.Owner.Copied || h.isCopy
 	if r, isFounder := control.Recall(c); isFounder && (h.isCopy || h.lastFounders.Drawn != 0) {
@@ -239,7 +241,7 @@ func (h *host) recall(c *control.Config) {
 }
 
 // checkIdentity checks that the cluster keeps its identity, unless no running host has a record of it.
-func (h *host) checkIdentity(r *control.InstanceRecord) {
+func (h *host) checkIdentity(r *record.InstanceRecord) {
 	a, id := &h.w.administration, r.Founders.Identity()
 	hasRecord := func(o *host) bool {
 		r := o.record()

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/record"
 	"rollcall/tests/world"
 )
 
@@ -222,22 +222,22 @@ func (w *World) awaitRecordsOfHeads() Outcome {
 }
 
 // voterLists returns the voters of each view and vote in a record.
-func voterLists(r *control.InstanceRecord) [][]control.Voter {
-	lists := [][]control.Voter{r.Voters, r.Anchor}
+func voterLists(r *record.InstanceRecord) [][]record.Voter {
+	lists := [][]record.Voter{r.Voters, r.Anchor}
 	for _, v := range r.Votes {
 		lists = append(lists, v.Voters)
 	}
-	return slices.DeleteFunc(lists, func(l []control.Voter) bool { return len(l) == 0 })
+	return slices.DeleteFunc(lists, func(l []record.Voter) bool { return len(l) == 0 })
 }
 
 // listsOnly reports whether a record has exactly the named founders, and names no other voter.
-func listsOnly(r *control.InstanceRecord, heads []string) bool {
-	isOther := func(v control.Voter) bool { return v.Name != "" && !slices.Contains(heads, v.Name) }
+func listsOnly(r *record.InstanceRecord, heads []string) bool {
+	isOther := func(v record.Voter) bool { return v.Name != "" && !slices.Contains(heads, v.Name) }
 	return r.Founders.Is(heads) && !slices.ContainsFunc(slices.Concat(voterLists(r)...), isOther)
 }
 
 // holdsDecidingVote reports whether the host is the first voter of everything that its record lists.
 func (h *host) holdsDecidingVote() bool {
 	r := h.record()
-	return !slices.ContainsFunc(voterLists(&r), func(l []control.Voter) bool { return l[0].Name != h.name })
+	return !slices.ContainsFunc(voterLists(&r), func(l []record.Voter) bool { return l[0].Name != h.name })
 }

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/world"
 	"rollcall/tests/world/vms"
 )
@@ -16,7 +16,7 @@ type host struct {
 	rank  int    // rank orders the hosts. Founders and contacts have the lowest ranks.
 	group uint16 // group is the host's group at level 0.
 	name  string
-	peer  control.Peer
+	peer  rules.Peer
 	clock world.Clock
 	stateDir
 
@@ -30,10 +30,10 @@ type host struct {
 
 	up      bool
 	boot    uint32 // boot counts the boots of the host.
-	kernel  *control.Kernel
-	reg     *control.Register // reg is the register of level 0.
-	tally   *control.Tally    // tally is the tally of level 0.
-	watched bool              // watched is set while an eventSilence is scheduled.
+	kernel  *rules.Kernel
+	reg     *rules.Register // reg is the register of level 0.
+	tally   *rules.Tally    // tally is the tally of level 0.
+	watched bool            // watched is set while an eventSilence is scheduled.
 	// beatToken identifies the scheduled heartbeat. Events with another token are obsolete.
 	beatToken uint32
 	routes    world.Routes[host]
@@ -65,13 +65,13 @@ type host struct {
 }
 
 func newHost(w *World, id int) *host {
-	h := &host{w: w, id: id, kernel: control.NewKernel(int(w.Top) + 1)}
+	h := &host{w: w, id: id, kernel: rules.NewKernel(int(w.Top) + 1)}
 	h.rank, h.group, h.name = w.identify(id)
 	h.reg, h.tally = h.kernel.Registers[0], h.kernel.Tallies[0]
-	h.peer = control.Peer{Name: h.name}
+	h.peer = rules.Peer{Name: h.name}
 	h.assignAddresses()
 	for rail := range byte(w.Rails) {
-		h.peer.Rails = append(h.peer.Rails, control.Endpoint{
+		h.peer.Rails = append(h.peer.Rails, rules.Endpoint{
 			UDP: railAddress(rail, id),
 			MAC: [6]byte{2, 0, 0, rail, byte(id >> 8), byte(id)},
 		})
@@ -102,7 +102,7 @@ func (w *World) hostOf(rpc string) *host {
 	}
 	return nil
 }
-func (h *host) Clock() control.Time { return h.clock.At(h.w.Now) }
+func (h *host) Clock() rules.Time { return h.clock.At(h.w.Now) }
 
 // schedule schedules an event on the host.
 func (h *host) schedule(at time.Duration, what uint8, arg uint32) {
@@ -110,7 +110,7 @@ func (h *host) schedule(at time.Duration, what uint8, arg uint32) {
 }
 
 // numRegisters returns the number of registers that a host of this cluster can use.
-func (w *World) numRegisters() control.Place { return control.SeatAt(w.Top) + 1 }
+func (w *World) numRegisters() rules.Place { return rules.SeatAt(w.Top) + 1 }
 
 // powerOn boots the host. It resets the registers, draws new incarnations and starts a daemon. The disk is kept.
 func (h *host) powerOn() {
@@ -135,8 +135,8 @@ func (h *host) powerOn() {
 	h.startDaemon()
 }
 
-func (h *host) NewIncarnation(p control.Place) uint64 {
-	drawn := control.IncarnationOf(h.bootID, h.w.rng.Uint32())
+func (h *host) NewIncarnation(p rules.Place) uint64 {
+	drawn := rules.IncarnationOf(h.bootID, h.w.rng.Uint32())
 	h.w.command.Incarnation = drawn
 	if p == 0 {
 		h.newest = drawn
@@ -154,7 +154,7 @@ func (h *host) powerOff() {
 	h.up = false
 	h.loseVolatileFiles()
 	for p := range h.w.numRegisters() {
-		*h.kernel.Registers[p] = control.Register{}
+		*h.kernel.Registers[p] = rules.Register{}
 	}
 	h.lease = leaseRecord{}
 }
@@ -170,16 +170,16 @@ func (h *host) receive(fl *flight) {
 	}
 	f := &fl.frame
 	if h.acceptsKey != nil && !h.acceptsKey[f.Key] {
-		h.w.traceFrame(h, fl, f.Kind, control.ReasonUnknownKey)
+		h.w.traceFrame(h, fl, f.Kind, rules.ReasonUnknownKey)
 		return
 	}
-	ask := f.Kind == control.KindBeat || f.Kind == control.KindPrepare || f.Kind == control.KindProbe || f.Kind == control.KindHandOver
+	ask := f.Kind == rules.KindBeat || f.Kind == rules.KindPrepare || f.Kind == rules.KindProbe || f.Kind == rules.KindHandOver
 	if ask && h.w.beforeRequest != nil {
 		h.w.beforeRequest(h, f)
 	}
 	now, kind, level, from, round := h.Clock(), f.Kind, f.Level, f.From, f.Round // Serve turns a request into its reply.
 	p, o := h.Kernel(level).Serve(now, f)
-	if h.w.afterReply != nil && o.Reason == control.ReasonEchoTaken {
+	if h.w.afterReply != nil && o.Reason == rules.ReasonEchoTaken {
 		h.w.afterReply(h, p)
 	}
 	if level == 0 {
@@ -202,7 +202,7 @@ func (h *host) receive(fl *flight) {
 // watch arms the timer that detects a silent leader, unless it is already armed. The timer is not reset by each
 // heartbeat; it rearms itself when it fires.
 func (h *host) watch() {
-	if at := h.kernel.SilentAt(); !h.watched && at != control.MaxTime {
+	if at := h.kernel.SilentAt(); !h.watched && at != rules.MaxTime {
 		h.watched = true
 		h.schedule(h.clock.When(at), eventSilence, h.boot)
 	}
@@ -220,7 +220,7 @@ func (h *host) silence(boot uint32) {
 
 var _ world.Host = (*host)(nil)
 
-func (h *host) Kernel(level uint8) *control.Kernel {
+func (h *host) Kernel(level uint8) *rules.Kernel {
 	h.w.before = h.marks(level)
 	return h.kernel
 }
@@ -232,11 +232,11 @@ func (h *host) Served(level uint8, commanded bool) {
 		if h.w.trace != nil {
 			h.w.tracef(h.id, "command", "%s", describeCommand(by))
 		}
-		if by.Kind == control.CommandAsk && level == 0 {
+		if by.Kind == rules.CommandAsk && level == 0 {
 			h.led.campaign(by.Ballot, h.reg)
 		}
 		h.checkProposal(by)
-		if by.Kind == control.CommandVacate {
+		if by.Kind == rules.CommandVacate {
 			if by.Place() == 0 {
 				h.lease, h.announcedLeave = leaseRecord{}, h.leaving
 			}
@@ -247,28 +247,28 @@ func (h *host) Served(level uint8, commanded bool) {
 	h.watch()
 }
 
-func (h *host) ObserveRequest(o *control.Outgoing) {
+func (h *host) ObserveRequest(o *rules.Outgoing) {
 	f := &o.Frame
-	if f.Kind != control.KindBeat {
+	if f.Kind != rules.KindBeat {
 		h.daemon.sent = f.Sent
 	}
 	if o.Place.Level() == 0 {
 		h.led.sent(f, o.To, h.reg, f.Sent, h.tally.Interval())
-		if f.Flags&control.FlagAway != 0 {
+		if f.Flags&rules.FlagAway != 0 {
 			h.checkAccusations(f)
 		}
 	}
 }
 
-func (h *host) Route(level uint8, r *control.Roster) {
+func (h *host) Route(level uint8, r *rules.Roster) {
 	for i := range r.Seats {
 		h.w.seen.named[level].Set(r.Seats[i].Slot)
 	}
-	h.routes.Name(level, r, func(e *control.Entry) *host { return h.w.hostOf(e.RPC) })
+	h.routes.Name(level, r, func(e *rules.Entry) *host { return h.w.hostOf(e.RPC) })
 }
 
-func (h *host) SendFrame(f control.Frame, to control.Bitmap) {
-	if h.w.Multicast && f.Level == 0 && f.Kind == control.KindBeat && to.Len() > 1 {
+func (h *host) SendFrame(f rules.Frame, to rules.Bitmap) {
+	if h.w.Multicast && f.Level == 0 && f.Kind == rules.KindBeat && to.Len() > 1 {
 		for _, other := range h.w.hosts {
 			if other != h && other.group == h.group {
 				h.w.net.send(h, other, f)
@@ -300,7 +300,7 @@ func (h *host) Beat(level uint8) {
 func (h *host) scheduleBeat() {
 	h.beatToken++
 	due := h.kernel.Due()
-	if due == control.MaxTime || !h.hasPacer() {
+	if due == rules.MaxTime || !h.hasPacer() {
 		return
 	}
 	at := max(h.clock.When(due), h.w.Now)

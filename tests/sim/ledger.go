@@ -6,7 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
 	"rollcall/tests/world"
 	"rollcall/view"
 )
@@ -26,10 +28,10 @@ import (
 type ledger struct {
 	w *World
 	// rosters holds all rosters by version. A roster determines whose votes count.
-	rosters map[uint64]*control.Roster
+	rosters map[uint64]*rules.Roster
 	votes   map[proposalKey]*world.Vote
 	// proposed holds the member sets that were proposed for each view, under any ballot.
-	proposed  map[viewKey][]control.Bitmap
+	proposed  map[viewKey][]rules.Bitmap
 	decisions map[viewKey]*decision
 	// head is the latest decided view of the top level in the latest instance.
 	head          *decision
@@ -50,7 +52,7 @@ type groupKey struct {
 }
 
 // groupOf returns the group in which a register takes part.
-func groupOf(r *control.Register) groupKey { return groupKey{r.Instance, r.Level, r.Group} }
+func groupOf(r *rules.Register) groupKey { return groupKey{r.Instance, r.Level, r.Group} }
 
 // prefix returns the group's name for use at the start of a message. It is empty for group 0 of level 0.
 func (k groupKey) prefix() string {
@@ -63,7 +65,7 @@ func (k groupKey) prefix() string {
 // proposalKey identifies a proposal. All registers that accept it must hold the same value.
 type proposalKey struct {
 	groupKey
-	ballot control.Ballot
+	ballot rules.Ballot
 	seq    uint64
 }
 
@@ -79,7 +81,7 @@ type decision struct {
 	previous *decision // the latest decision of the group before this one, or nil
 	viewKey
 	at       time.Duration
-	proposal control.Proposal
+	proposal rules.Proposal
 }
 
 type publishedView struct {
@@ -93,14 +95,14 @@ type removal struct {
 	at      time.Duration
 	group   uint16
 	seq     uint64
-	gone    control.Bitmap
+	gone    rules.Bitmap
 	carried int // carried is the number of heartbeats that carried the proposal until it was decided.
 	rounds  int // rounds is the number of rounds that the leader's event reported, or 0 if there was no report.
 }
 
 func (l *ledger) start(w *World) {
 	*l = ledger{
-		w: w, rosters: map[uint64]*control.Roster{}, votes: map[proposalKey]*world.Vote{}, proposed: map[viewKey][]control.Bitmap{},
+		w: w, rosters: map[uint64]*rules.Roster{}, votes: map[proposalKey]*world.Vote{}, proposed: map[viewKey][]rules.Bitmap{},
 		decisions: map[viewKey]*decision{}, began: map[world.Life]time.Duration{},
 		published: map[viewKey]publishedView{}, lastInstalled: map[int]installed{},
 		last:    map[groupKey]*decision{},
@@ -110,11 +112,11 @@ func (l *ledger) start(w *World) {
 }
 
 // addRoster records a roster, so that votes under it can be counted.
-func (l *ledger) addRoster(r *control.Roster) { l.rosters[r.Version()] = r }
+func (l *ledger) addRoster(r *rules.Roster) { l.rosters[r.Version()] = r }
 
 // accepted records that a register accepted a proposal. The vote counts only if the proposal's roster lists the
 // register's incarnation.
-func (l *ledger) accepted(h *host, r *control.Register) {
+func (l *ledger) accepted(h *host, r *rules.Register) {
 	a := &r.Accepted
 	key := proposalKey{groupOf(r), a.Ballot, a.Seq}
 	v := l.votes[key]
@@ -141,8 +143,8 @@ func (l *ledger) accepted(h *host, r *control.Register) {
 }
 
 // quorumAt returns the quorum predicate for groups of a level.
-func quorumAt(level uint8) func(have, of control.Bitmap) bool {
-	return func(have, of control.Bitmap) bool { return control.Decides(level, have, of) }
+func quorumAt(level uint8) func(have, of rules.Bitmap) bool {
+	return func(have, of rules.Bitmap) bool { return rules.Decides(level, have, of) }
 }
 
 // decide records and checks a decision.
@@ -190,7 +192,7 @@ func (l *ledger) decide(of groupKey, v *world.Vote) {
 
 // removedBy returns the members of the previous view that a proposal lacks. A view that was decided under a higher
 // ballot is no predecessor: the proposal then comes from a replaced leader that does not know that view.
-func (l *ledger) removedBy(k viewKey, p *control.Proposal) control.Bitmap {
+func (l *ledger) removedBy(k viewKey, p *rules.Proposal) rules.Bitmap {
 	// A leader may skip one sequence number when it changes the anchor.
 	for before := k; before.seq+3 > k.seq && before.seq > 0; {
 		before.seq--
@@ -223,15 +225,15 @@ func (l *ledger) installed(h *host, v *view.View) {
 }
 
 // observeEvent records an event that a node reports.
-func (l *ledger) observeEvent(h *host, e *control.Event) {
+func (l *ledger) observeEvent(h *host, e *protocol.Event) {
 	switch e.Kind {
-	case control.EventElected:
+	case protocol.EventElected:
 		l.w.Elections++ // Elections of all levels count.
-	case control.EventBug:
+	case protocol.EventBug:
 		l.w.fail("invariant", "%s: %s", h.name, e.Why)
-	case control.EventMismatch:
+	case protocol.EventMismatch:
 		l.w.fail("G1", "%s: the group state does not match its digest: %s", h.name, e.Why)
-	case control.EventInstalled:
+	case protocol.EventInstalled:
 		if len(e.Evidence) == 0 || e.Level > 0 {
 			return
 		}
@@ -246,7 +248,7 @@ func (l *ledger) observeEvent(h *host, e *control.Event) {
 // The following functions check agreement (G1): no two nodes install different views under one number.
 
 // checkOneProposal checks that a ballot proposes only one value for a sequence number.
-func (l *ledger) checkOneProposal(h *host, r *control.Register, v *world.Vote) bool {
+func (l *ledger) checkOneProposal(h *host, r *rules.Register, v *world.Vote) bool {
 	a := &r.Accepted
 	if !v.Is(*a) {
 		l.w.fail("G1", "%v/%d has two proposals: %+v and, at %s, %+v", a.Ballot, a.Seq, v.Proposal, h.name, *a)
@@ -256,7 +258,7 @@ func (l *ledger) checkOneProposal(h *host, r *control.Register, v *world.Vote) b
 }
 
 // checkOneDecision checks that a proposal which reaches a quorum matches the earlier decision for its sequence number.
-func (l *ledger) checkOneDecision(c *decision, p *control.Proposal) {
+func (l *ledger) checkOneDecision(c *decision, p *rules.Proposal) {
 	if c.proposal.New != p.New || c.proposal.Digest != p.Digest {
 		l.w.fail("G1", "%sinstance %d seq %d was decided as %s under %v and as %s under %v",
 			c.prefix(), c.instance, p.Seq, slots(c.proposal.New), c.proposal.Ballot, slots(p.New), p.Ballot)
@@ -264,7 +266,7 @@ func (l *ledger) checkOneDecision(c *decision, p *control.Proposal) {
 }
 
 // checkCommitted checks that the view which a register has committed was really decided.
-func (l *ledger) checkCommitted(h *host, r *control.Register) {
+func (l *ledger) checkCommitted(h *host, r *rules.Register) {
 	c := l.decisions[viewKey{groupOf(r), r.Committed.Ballot.Generation(), r.Committed.Seq}]
 	if c == nil {
 		l.w.fail("G1", "%s committed %sinstance %d seq %d, which is not decided", h.name, groupOf(r).prefix(), r.Instance, r.Committed.Seq)
@@ -276,7 +278,7 @@ func (l *ledger) checkCommitted(h *host, r *control.Register) {
 
 // checkClaimedDecision checks that a reply presents the register's accepted view as decided only if it is. A candidate
 // would otherwise skip the vote. If the register's decided view is of the same generation, checkCommitted covers it.
-func (l *ledger) checkClaimedDecision(h *host, r *control.Register, reply *control.Reply) {
+func (l *ledger) checkClaimedDecision(h *host, r *rules.Register, reply *rules.Reply) {
 	a := &reply.Accepted
 	if g := a.Ballot.Generation(); g != r.Committed.Ballot.Generation() && a.Seq != 0 && reply.Committed >= a.Seq &&
 		l.decisions[viewKey{groupOf(r), g, a.Seq}] == nil {
@@ -298,7 +300,7 @@ func (l *ledger) checkPublished(h *host, k viewKey, v *view.View) {
 		l.w.fail("G1", "%s installs %+v, which is not decided", h.name, k)
 		return
 	}
-	var members control.Bitmap
+	var members rules.Bitmap
 	for _, m := range v.Members {
 		members.Set(m.Slot)
 	}
@@ -341,17 +343,17 @@ func (k viewKey) before(o viewKey) bool {
 // mark is a copy of the fields of a register that the checkers compare before and after a change.
 type mark struct {
 	incarnation uint64
-	state       control.RegisterState
-	promised    control.Ballot
-	ballot      control.Ballot
+	state       rules.RegisterState
+	promised    rules.Ballot
+	ballot      rules.Ballot
 	seq         uint64
 	committed   uint64
 	generation  uint16 // generation is the generation of the committed view.
-	lease       control.Time
-	upper       control.Time // upper is the end of the lease from the levels above.
+	lease       rules.Time
+	upper       rules.Time // upper is the end of the lease from the levels above.
 }
 
-func markOf(r *control.Register) mark {
+func markOf(r *rules.Register) mark {
 	return mark{
 		r.Incarnation, r.State, r.Promised, r.Accepted.Ballot, r.Accepted.Seq,
 		r.Committed.Seq, r.Committed.Ballot.Generation(), r.LeaseUntil, r.UpperUntil,
@@ -364,9 +366,9 @@ func (h *host) marks(level uint8) (m [2]mark) {
 	if level > h.w.Top {
 		return m
 	}
-	m[1] = markOf(h.kernel.Registers[control.SeatAt(level)])
+	m[1] = markOf(h.kernel.Registers[rules.SeatAt(level)])
 	if level > 0 {
-		m[0] = markOf(h.kernel.Registers[control.LeaderAt(level)])
+		m[0] = markOf(h.kernel.Registers[rules.LeaderAt(level)])
 	}
 	return m
 }
@@ -376,13 +378,13 @@ func (h *host) checkChanges(level uint8, before [2]mark) {
 	if level > h.w.Top {
 		return
 	}
-	h.checkChangesAt(control.SeatAt(level), before[1])
+	h.checkChangesAt(rules.SeatAt(level), before[1])
 	if level > 0 {
-		h.checkChangesAt(control.LeaderAt(level), before[0])
+		h.checkChangesAt(rules.LeaderAt(level), before[0])
 	}
 }
 
-func (h *host) checkChangesAt(p control.Place, before mark) {
+func (h *host) checkChangesAt(p rules.Place, before mark) {
 	r, l := h.kernel.Registers[p], &h.w.ledger
 	h.checkMonotonic(r, before)
 	if before.ballot != r.Accepted.Ballot || before.seq != r.Accepted.Seq {
@@ -406,7 +408,7 @@ func (h *host) checkChangesAt(p control.Place, before mark) {
 
 // checkMonotonic checks that a register has not gone backward, which only a new incarnation may do. As for G2, decided
 // views are ordered by generation and then by sequence number.
-func (h *host) checkMonotonic(r *control.Register, before mark) {
+func (h *host) checkMonotonic(r *rules.Register, before mark) {
 	decided := cmp.Or(cmp.Compare(r.Committed.Ballot.Generation(), before.generation), cmp.Compare(r.Committed.Seq, before.committed))
 	if r.Promised < before.promised || decided < 0 || r.Accepted.Less(before.ballot, before.seq) {
 		h.w.fail("G9", "the register of %s went back from %+v to promised %v, accepted %v/%d, committed %d",
@@ -416,7 +418,7 @@ func (h *host) checkMonotonic(r *control.Register, before mark) {
 
 // checkRecord checks that a founder's new record is not older than the one that it replaces. A closed instance is
 // open again only if the founder takes a slot in it, because members that missed the shutdown have continued.
-func (h *host) checkRecord(before, after *control.InstanceRecord) {
+func (h *host) checkRecord(before, after *record.InstanceRecord) {
 	if before.Founders.Identity().Contradicts(h.w.administration.identity) {
 		return // The record belongs to another cluster.
 	}
@@ -496,7 +498,7 @@ func (l *ledger) checkHoldersKnow(c *decision, v *view.ClusterView) {
 	}
 	for _, g := range v.Top.Below {
 		holder := l.rosters[c.proposal.Roster].At(g.Number)
-		r := l.w.hostNamed(holder.Name).kernel.Registers[control.LeaderAt(l.w.Top)]
+		r := l.w.hostNamed(holder.Name).kernel.Registers[rules.LeaderAt(l.w.Top)]
 		if b := &r.Below; r.Incarnation == holder.Incarnation && b.Generation == g.Generation && b.IsBinding() && b.Seq < g.Seq {
 			l.w.fail("G2", "epoch %d contains view %d of group %d, but %s has the group's slot and reports view %d",
 				v.Epoch(), g.Seq, g.Number, holder.Name, b.Seq)

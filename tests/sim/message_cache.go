@@ -5,19 +5,19 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // messageCache holds the decoded form of each message body. Most messages are repeated or go to several hosts, and
 // decoding every copy would take a fifth of a run's time. The receivers of one body share its roster and other parts,
 // so verify checks that no daemon has changed them.
-type messageCache map[string]*control.Message
+type messageCache map[string]*protocol.Message
 
 // decode returns a copy of the valid message that the body encodes.
-func (c messageCache) decode(body []byte) (*control.Message, error) {
+func (c messageCache) decode(body []byte) (*protocol.Message, error) {
 	m := c[string(body)]
 	if m == nil {
-		m = new(control.Message)
+		m = new(protocol.Message)
 		if err := json.Unmarshal(body, m); err != nil {
 			return nil, fmt.Errorf("cannot decode %s: %w", clip(body), err)
 		}

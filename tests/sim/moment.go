@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // Some states of the protocol last only one round trip, so a fault at a random time almost never hits them, and two
@@ -29,28 +30,28 @@ const (
 )
 
 // isIn reports whether an output that the host has not executed yet contains the moment.
-func (m Moment) isIn(h *host, out *control.HostOutput) bool {
+func (m Moment) isIn(h *host, out *protocol.HostOutput) bool {
 	switch m {
 	case momentElect:
-		return slices.ContainsFunc(out.Events, func(e control.Event) bool { return e.Kind == control.EventElected })
+		return slices.ContainsFunc(out.Events, func(e protocol.Event) bool { return e.Kind == protocol.EventElected })
 	case momentFound:
-		return slices.ContainsFunc(out.Events, func(e control.Event) bool { return e.Kind == control.EventFounded })
+		return slices.ContainsFunc(out.Events, func(e protocol.Event) bool { return e.Kind == protocol.EventFounded })
 	case momentAppoint:
-		return h.w.leaderOf(0, h.group) != h && slices.ContainsFunc(out.Commands, func(c control.Command) bool {
-			return c.Kind == control.CommandJoin && c.Place() == control.LeaderAt(1)
+		return h.w.leaderOf(0, h.group) != h && slices.ContainsFunc(out.Commands, func(c rules.Command) bool {
+			return c.Kind == rules.CommandJoin && c.Place() == rules.LeaderAt(1)
 		})
 	case momentVote:
 		return out.Record != nil && len(out.Record.Votes) > len(h.record().Votes) && out.Record.Votes[len(out.Record.Votes)-1].Proposer != h.name
 	}
-	return slices.ContainsFunc(out.Commands, func(c control.Command) bool { return m.isCommand(&c, h.kernel.Tallies[c.Level]) })
+	return slices.ContainsFunc(out.Commands, func(c rules.Command) bool { return m.isCommand(&c, h.kernel.Tallies[c.Level]) })
 }
 
 // isCommand reports whether a command is the moment, given the tally that it is about to change.
-func (m Moment) isCommand(c *control.Command, t *control.Tally) bool {
-	beats := c.Kind == control.CommandBeat
+func (m Moment) isCommand(c *rules.Command, t *rules.Tally) bool {
+	beats := c.Kind == rules.CommandBeat
 	switch m {
 	case momentCampaign:
-		return c.Kind == control.CommandAsk && c.Preparing != 0
+		return c.Kind == rules.CommandAsk && c.Preparing != 0
 	case momentPropose:
 		return beats && c.New != t.New
 	case momentDecide:
@@ -58,16 +59,16 @@ func (m Moment) isCommand(c *control.Command, t *control.Tally) bool {
 	case momentAnchor:
 		return beats && c.Ballot == t.Ballot && c.Seq == t.Seq && c.Old != t.Old
 	case momentJoin:
-		return c.Kind == control.CommandJoin
+		return c.Kind == rules.CommandJoin
 	case momentVacate:
-		return c.Kind == control.CommandVacate
+		return c.Kind == rules.CommandVacate
 	}
 	return false
 }
 
 // trigger schedules the first waiting injection if the daemon's output contains its moment. It reports whether the
 // fault comes before the output, which the caller must then not execute.
-func (h *host) trigger(out *control.HostOutput) (interrupted bool) {
+func (h *host) trigger(out *protocol.HostOutput) (interrupted bool) {
 	w := h.w
 	if len(w.waiting) == 0 || w.safetyOver || !w.waiting[0].On.isIn(h, out) {
 		return false

@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/tests/world"
 )
 
@@ -25,7 +26,7 @@ func (l *link) isUp(now time.Duration) bool {
 
 // flight is a frame in transit.
 type flight struct {
-	frame control.Frame
+	frame rules.Frame
 	from  *host
 }
 
@@ -71,7 +72,7 @@ func (n *network) heal() {
 }
 
 // send sends a request frame on every rail.
-func (n *network) send(from, to *host, f control.Frame) {
+func (n *network) send(from, to *host, f rules.Frame) {
 	for rail := range n.w.Rails {
 		f.Rail = uint8(rail)
 		n.transmit(from, to, f)
@@ -79,7 +80,7 @@ func (n *network) send(from, to *host, f control.Frame) {
 }
 
 // transmit sends a frame on one rail, which may drop, duplicate or delay it.
-func (n *network) transmit(from, to *host, f control.Frame) {
+func (n *network) transmit(from, to *host, f rules.Frame) {
 	w := n.w
 	w.Frames++
 	copies := 1
@@ -101,11 +102,11 @@ func (n *network) transmit(from, to *host, f control.Frame) {
 }
 
 // SendMessage sends a message. An RPC uses TCP, so it needs both directions of a link.
-func (h *host) SendMessage(l *control.Envelope) {
+func (h *host) SendMessage(l *protocol.Envelope) {
 	w := h.w
 	w.Messages++
 	body, err := json.Marshal(&l.Message)
-	if err != nil || len(body) > control.MessageMax {
+	if err != nil || len(body) > protocol.MessageMax {
 		w.fail("contract", "%s sends a message of %d bytes that is too large or cannot be encoded: %v", h.name, len(body), err)
 		return
 	}

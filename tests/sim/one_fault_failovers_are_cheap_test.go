@@ -6,17 +6,18 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // Each message costs CPU time in two daemons, and a group that has no leader at level 1 must wait for several messages.
 // The tests in this file count those messages, and check which nodes take part in a failover (G6).
 
 // countUpperMessages counts the messages between groups by kind.
-func countUpperMessages(all []sentMessage) map[control.MessageKind]int {
-	n := map[control.MessageKind]int{}
+func countUpperMessages(all []sentMessage) map[protocol.MessageKind]int {
+	n := map[protocol.MessageKind]int{}
 	for _, m := range all {
-		if m.Message.Level == 1 || m.Message.Kind == control.MessageContent {
+		if m.Message.Level == 1 || m.Message.Kind == protocol.MessageContent {
 			n[m.Message.Kind]++
 		}
 	}
@@ -36,14 +37,14 @@ func TestSuccessorMessageCount(t *testing.T) {
 		})
 		// The messages that distribute the new epoch are not part of the change of leader.
 		got := countUpperMessages(slices.DeleteFunc(all, func(m sentMessage) bool {
-			return m.Message.Level == 1 && (m.Message.Kind == control.MessageContent || m.Message.Kind == control.MessageWant)
+			return m.Message.Level == 1 && (m.Message.Kind == protocol.MessageContent || m.Message.Kind == protocol.MessageWant)
 		}))
-		delete(got, control.MessageRoster)
-		delete(got, control.MessageFetch)
+		delete(got, protocol.MessageRoster)
+		delete(got, protocol.MessageFetch)
 		if s.Epochs > epochs+1 { // A heartbeat reply overtook the content, so the first epoch removed no node.
-			delete(got, control.MessageInvite)
+			delete(got, protocol.MessageInvite)
 		}
-		want := map[control.MessageKind]int{control.MessageJoin: 3, control.MessageAnswer: 2, control.MessageContent: 1, control.MessageHeld: 1}
+		want := map[protocol.MessageKind]int{protocol.MessageJoin: 3, protocol.MessageAnswer: 2, protocol.MessageContent: 1, protocol.MessageHeld: 1}
 		if !maps.Equal(got, want) {
 			t.Errorf("after the crash of %s the messages were %v, want %v", gone.name, got, want)
 		}
@@ -77,9 +78,9 @@ func checkMessagesToNewRoot(t *testing.T, interval time.Duration) {
 	asked := 0
 	for _, m := range s.messagesAfterCrash(root) {
 		switch {
-		case m.Message.Kind == control.MessageContent && m.Message.Level == 0 && m.by.group != 0:
+		case m.Message.Kind == protocol.MessageContent && m.Message.Level == 0 && m.by.group != 0:
 			t.Errorf("%s resends old state of its group", m.by.name)
-		case m.Message.Kind == control.MessageJoin && m.To == next.peer.RPC:
+		case m.Message.Kind == protocol.MessageJoin && m.To == next.peer.RPC:
 			asked++
 		}
 	}
@@ -96,7 +97,7 @@ func TestRootSendsStateOncePerHost(t *testing.T) {
 	root, gone := s.leaderOf(1, 0), s.followerIn(3)
 	var to []string
 	for _, m := range append(s.messagesAfterCrash(gone), s.messagesDuring(func() { s.Run(time.Second) })...) {
-		if m.by == root && m.Message.Kind == control.MessageContent && m.To[:2] != "g0" {
+		if m.by == root && m.Message.Kind == protocol.MessageContent && m.To[:2] != "g0" {
 			to = append(to, m.To)
 		}
 	}
@@ -115,15 +116,15 @@ func TestStateDistributionWaitsForSlot(t *testing.T) {
 	root := s.leaderOf(1, 0)
 	var heldUp bool
 	var early, late int
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool {
 			switch m := &e.Message; {
-			case m.Kind == control.MessageContent && m.Level == 1 && heldUp:
+			case m.Kind == protocol.MessageContent && m.Level == 1 && heldUp:
 				early++
-			case m.Kind == control.MessageContent && m.Level == 1:
+			case m.Kind == protocol.MessageContent && m.Level == 1:
 				late++
 			}
-			return heldUp && e.Message.Kind == control.MessageJoin
+			return heldUp && e.Message.Kind == protocol.MessageJoin
 		})
 	}
 	heldUp = true
@@ -158,7 +159,7 @@ func TestCallees(t *testing.T) {
 		leader := s.leaderOf(0, g)
 		followers := without(s.hostsIn(g), leader)
 		successors = append(successors, slices.MinFunc(followers, func(a, b *host) int {
-			return int((a.reg.Slot-leader.reg.Slot)%control.Slots) - int((b.reg.Slot-leader.reg.Slot)%control.Slots)
+			return int((a.reg.Slot-leader.reg.Slot)%rules.Slots) - int((b.reg.Slot-leader.reg.Slot)%rules.Slots)
 		}).peer.RPC)
 	}
 	quiet := 0
@@ -187,7 +188,7 @@ func TestCallees(t *testing.T) {
 		if slices.Contains(callees, self) {
 			t.Errorf("%s lists itself", h.name)
 		}
-		status := h.daemon.Status(0, new([control.Places]control.Register))
+		status := h.daemon.Status(0, new([rules.Places]rules.Register))
 		both := slices.Compact(slices.Sorted(slices.Values(slices.Concat(status.Partners, status.Recipients))))
 		if !slices.Equal(both, slices.Sorted(slices.Values(callees))) {
 			t.Errorf("%s has the partners %v and the recipients %v, want %v together", h.name, status.Partners, status.Recipients, callees)
@@ -213,7 +214,7 @@ func TestElectionProbesComeFromSuccessors(t *testing.T) {
 					continue
 				}
 				r := h.kernel.Registers[p.Place]
-				if want := r.Committed.Members.Minus(control.Of(r.Slot)); p.To != want {
+				if want := r.Committed.Members.Minus(rules.Of(r.Slot)); p.To != want {
 					t.Errorf("%s probes slots %v at level %d, want %v", h.name, p.To, level, want)
 				}
 				found = append(found, h)

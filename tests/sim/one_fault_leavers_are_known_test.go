@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that every group can distinguish a node that left gracefully from a node that failed (G17).
@@ -26,7 +27,7 @@ func TestEveryGroupLearnsOfLeaversWithTheEpoch(t *testing.T) {
 			s := startCluster(t, o)
 			leaver, crashed := roles[int(seed)%len(roles)](s), s.ordinaryMemberOf(s.Groups[2])
 			leavers, w := leaversFor(leaver), s.watchLeavers(leaver)
-			leaver.command(control.OrderLeave, 0)
+			leaver.command(protocol.OrderLeave, 0)
 			crashed.powerOff()
 			s.agree(s.except(leaver, crashed), 10*time.Second)
 			w.expectKnown(s.except(leaver, crashed), leavers)
@@ -45,7 +46,7 @@ func TestGroupThatLeavesAsAWholeIsReported(t *testing.T) {
 				group := s.hostsIn(s.Groups[3])
 				leavers, w := leaversFor(group...), s.watchLeavers()
 				for _, h := range group {
-					h.command(control.OrderLeave, 0)
+					h.command(protocol.OrderLeave, 0)
 					s.Run(gap)
 				}
 				s.agree(s.except(group...), 30*time.Second)
@@ -71,7 +72,7 @@ func TestLateFarewellReachesEveryNode(t *testing.T) {
 	if contact == s.leaderOf(1, 0) {
 		contact = s.ranked[1]
 	}
-	farewell := &control.Message{Kind: control.MessageLeft, Cluster: "sim", Group: s.Groups[3], From: group[0].peer, Left: leavers}
+	farewell := &protocol.Message{Kind: protocol.MessageLeft, Cluster: "sim", Group: s.Groups[3], From: group[0].peer, Left: leavers}
 	contact.inject(farewell)
 	s.Run(time.Second)
 	w.expectKnown(s.except(group...), leavers)
@@ -83,7 +84,7 @@ func TestRestartedDaemonLearnsOfLeavers(t *testing.T) {
 	leaver, observer := s.ordinaryMemberOf(s.Groups[1]), s.ordinaryMemberOf(s.Groups[2])
 	leavers, w := leaversFor(leaver), s.watchLeavers(leaver)
 	observer.killDaemon()
-	leaver.command(control.OrderLeave, 0)
+	leaver.command(protocol.OrderLeave, 0)
 	s.expect("the node has left", func() bool { return allShowSize(s.except(leaver, observer), len(s.hosts)-1) })
 	s.Run(time.Second)
 	observer.startDaemon()
@@ -96,9 +97,9 @@ func TestCrashSoonAfterRejoinIsNotGraceful(t *testing.T) {
 	s := startGroup(t, 5, 3)
 	node := s.followers(1)[0]
 	leavers, w := leaversFor(node), s.watchLeavers()
-	node.command(control.OrderLeave, 0)
-	s.expect("the node has left", func() bool { return s.agreed(s.except(node)) && node.reg.State == control.RegisterVacant })
-	node.command(control.OrderJoin, 0)
+	node.command(protocol.OrderLeave, 0)
+	s.expect("the node has left", func() bool { return s.agreed(s.except(node)) && node.reg.State == rules.RegisterVacant })
+	node.command(protocol.OrderJoin, 0)
 	s.expectAgreement("the node has rejoined", s.hosts)
 	node.powerOff()
 	s.expectAgreement("the node is removed", s.except(node))
@@ -116,8 +117,8 @@ func TestLeaverOutlastsStall(t *testing.T) {
 					s := startCluster(t, o)
 					root, leaver := s.root(), without(s.hostsIn(7), s.leaderOf(0, 7))[1]
 					leavers, w := leaversFor(leaver), s.watchLeavers(leaver)
-					leaver.command(control.OrderLeave, 0)
-					r := root.kernel.Registers[control.SeatAt(1)]
+					leaver.command(protocol.OrderLeave, 0)
+					r := root.kernel.Registers[rules.SeatAt(1)]
 					s.until(s.Now+5*time.Second, func() bool { return r.Accepted.Seq != r.Committed.Seq })
 					if !lost { // The proposal reaches the voters.
 						s.stall(root, Stall{Scope: ScopeLink, Direction: Inbound, Length: time.Second})
@@ -136,7 +137,7 @@ func TestLeaverOutlastsStall(t *testing.T) {
 // leaveUntilRemoved lets a node leave, and returns when its leader has decided the next view.
 func (s scenario) leaveUntilRemoved(leader, leaver *host) {
 	seq := leader.reg.Committed.Seq
-	leaver.command(control.OrderLeave, 0)
+	leaver.command(protocol.OrderLeave, 0)
 	s.until(s.Now+time.Second, func() bool { return leader.reg.Committed.Seq > seq })
 }
 
@@ -173,7 +174,7 @@ func TestSteadyLeaversAreReported(t *testing.T) {
 				nodes := without(s.hostsIn(2), s.leaderOf(0, 2))[3:]
 				leavers, w := leaversFor(nodes...), s.watchLeavers(nodes...)
 				for _, h := range nodes {
-					h.command(control.OrderLeave, 0)
+					h.command(protocol.OrderLeave, 0)
 					s.Run(gap)
 				}
 				s.agree(s.except(nodes...), 10*time.Second)
@@ -227,7 +228,7 @@ func TestLeaverIsKnownAlthoughRootCrashes(t *testing.T) {
 			root := s.root()
 			leaver := s.ordinaryMemberOf((root.group + 1) % 3)
 			leavers, w := leaversFor(leaver), s.watchLeavers()
-			leaver.command(control.OrderLeave, 0)
+			leaver.command(protocol.OrderLeave, 0)
 			s.Run(delay)
 			root.powerOff()
 			s.Run(10 * time.Second)
@@ -253,9 +254,9 @@ func TestLeaderAndMembersLeaveGracefully(t *testing.T) {
 					leader := s.leaderOf(0, 3)
 					all := append(without(s.hostsIn(3), leader)[:members], leader)
 					leavers, w := leaversFor(all...), s.watchLeavers(all...)
-					command(control.OrderLeave, all[:members]...)
+					command(protocol.OrderLeave, all[:members]...)
 					s.Run(gap * interval)
-					command(control.OrderLeave, leader)
+					command(protocol.OrderLeave, leader)
 					s.agree(s.except(all...), 30*time.Second)
 					s.Run(time.Second)
 					w.expectKnown(s.except(all...), leavers)

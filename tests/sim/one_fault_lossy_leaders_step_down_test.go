@@ -4,7 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that a leader whose own link is faulty gives up its role and removes no healthy node (G5).
@@ -29,7 +30,7 @@ func TestLeaderWithLossyLinkRemovesNoMember(t *testing.T) {
 				}
 				s.Run(5 * time.Second)
 				for _, r := range removals() {
-					if gone := r.gone.Minus(control.Of(lead.reg.Slot)); !gone.Empty() {
+					if gone := r.gone.Minus(rules.Of(lead.reg.Slot)); !gone.Empty() {
 						t.Errorf("loss %g, inbound %v, seed %d: removed %s, although the faulty link belongs to slot %d",
 							loss, inbound, seed, slots(gone), lead.reg.Slot)
 					}
@@ -94,7 +95,7 @@ func (s scenario) expectReplacement(bad *host, length time.Duration, step func()
 		}
 	}
 	for _, r := range removals() {
-		if gone := r.gone.Minus(control.Of(slot)); !gone.Empty() {
+		if gone := r.gone.Minus(rules.Of(slot)); !gone.Empty() {
 			s.t.Errorf("%d nodes: removed %s, although the faulty link belongs to slot %d", len(s.hosts), slots(gone), slot)
 		}
 	}
@@ -135,7 +136,7 @@ func TestCrashIsRemovedWhileAllLinksLose(t *testing.T) {
 	s.Loss = 0.1
 	s.Run(20 * time.Second)
 	dead := s.followers(1)[0]
-	want := control.Of(dead.reg.Slot)
+	want := rules.Of(dead.reg.Slot)
 	dead.powerOff()
 	s.Run(8 * time.Second)
 	if r := removals(); len(r) != 1 || r[0].gone != want || s.Elections-elections > 2 {
@@ -154,7 +155,7 @@ func TestLossySuccessorDoesNotKeepTheRole(t *testing.T) {
 		bad := s.hosts[1]
 		s.setLoss(bad, 0.2)
 		s.Run(10 * time.Second)
-		s.leader().command(control.OrderResign, 0)
+		s.leader().command(protocol.OrderResign, 0)
 		led := time.Duration(0)
 		for range 700 {
 			if s.Run(s.Interval); s.leader() == bad {

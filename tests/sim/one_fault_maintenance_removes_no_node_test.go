@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that stopping daemons, changing the profile and rotating the key remove no node (G5).
@@ -88,7 +89,7 @@ func TestStoppedLeaderResigns(t *testing.T) {
 		s.expectAgreement("all nodes but one agree", s.except(late))
 		s.Run(2 * s.Interval)
 		lead, removals := s.leader(), s.removals()
-		lead.command(control.OrderResign, 0)
+		lead.command(protocol.OrderResign, 0)
 		s.expectValidFor(s.Interval/2, s.except(late))
 		lead.killDaemon()
 		s.expectValidFor(20*s.Interval, s.except(late))
@@ -97,7 +98,7 @@ func TestStoppedLeaderResigns(t *testing.T) {
 		}
 		late.powerOn()
 		began := s.Now
-		s.expect("the last node has joined", func() bool { return late.reg.State == control.RegisterMember })
+		s.expect("the last node has joined", func() bool { return late.reg.State == rules.RegisterMember })
 		if took := s.Now - began; took > 2*time.Second || len(removals()) > 0 {
 			t.Errorf("the joining node waited %v; removals: %v", took, removals())
 		}
@@ -111,7 +112,7 @@ func TestRootResigns(t *testing.T) {
 		s := startCluster(t, kernelPaced(multiGroup(groups, 4)))
 		root := s.leaderOf(1, 0)
 		clear(s.ledger.epochs.liveRemoved)
-		root.command(control.OrderResign, 0)
+		root.command(protocol.OrderResign, 0)
 		s.Run(s.Interval / 2)
 		root.killDaemon()
 		s.Run(50 * s.Interval)
@@ -135,7 +136,7 @@ func TestGroupKeepsLeaderWhenAllDaemonsStop(t *testing.T) {
 		s := startGroupWith(t, kernelPaced(defaults(seed)))
 		s.Run(2 * s.Interval)
 		for _, h := range s.hosts {
-			h.command(control.OrderResign, 0)
+			h.command(protocol.OrderResign, 0)
 			s.expectValidFor(time.Duration(seed)*s.Interval/20, s.hosts)
 			h.killDaemon()
 		}
@@ -183,13 +184,13 @@ func (s scenario) atRandomTimes(intervals int, do func(*host)) {
 }
 
 // These are the key files at the three stages of a key rotation.
-var oldKey, bothKeys, nextKey = control.KeyIDs{0x10}, control.KeyIDs{0x10, 0x21}, control.KeyIDs{0, 0x21}
+var oldKey, bothKeys, nextKey = rules.KeyIDs{0x10}, rules.KeyIDs{0x10, 0x21}, rules.KeyIDs{0, 0x21}
 
 // readKeys simulates reading a key file. The host advertises the given keys, and accepts frames signed with key i if
 // accepts[i] is true.
-func (h *host) readKeys(advertised control.KeyIDs, accepts ...bool) {
+func (h *host) readKeys(advertised rules.KeyIDs, accepts ...bool) {
 	h.acceptsKey = accepts
-	c := control.Command{Kind: control.CommandKeys, Keys: advertised}
+	c := rules.Command{Kind: rules.CommandKeys, Keys: advertised}
 	if advertised[1] != 0 {
 		c.Newest = 1
 	}
@@ -262,7 +263,7 @@ func TestKeyRotation(t *testing.T) {
 func TestKeyRotationRemovesMemberWithoutKey(t *testing.T) {
 	s := startWithOldKey(t, 4)
 	keyless, removals := s.followers(1)[0], s.removals()
-	slot := control.Of(keyless.reg.Slot)
+	slot := rules.Of(keyless.reg.Slot)
 	for _, h := range s.hosts {
 		h.readKeys(bothKeys, true, h != keyless)
 	}

@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that the failure of one rail removes no node (G5), and that nodes report the failure and the repair
@@ -51,7 +52,7 @@ func (s scenario) cutRail(rail int, h *host, cut bool) {
 }
 
 // lostRails returns, for each rail, the slots that the host's daemon reports as unreachable on it.
-func (h *host) lostRails() [control.RailsMax]control.Bitmap {
+func (h *host) lostRails() [rules.RailsMax]rules.Bitmap {
 	return h.status().LostRails
 }
 
@@ -95,9 +96,9 @@ func TestRailIsRestoredInNextInstance(t *testing.T) {
 	s.Run(100 * time.Millisecond)
 	ballot := follower.reg.BeatBallot
 
-	s.leader().command(control.OrderShutdown, 0)
+	s.leader().command(protocol.OrderShutdown, 0)
 	s.Run(200 * time.Millisecond)
-	command(control.OrderJoin, s.hosts...)
+	command(protocol.OrderJoin, s.hosts...)
 	s.agree(s.hosts, time.Minute)
 	s.require("a new instance with the same ballot", follower.reg.Instance == 2 && follower.reg.BeatBallot == ballot)
 	s.cutRail(1, follower, true)
@@ -117,8 +118,8 @@ func TestRejoinedNodeReportsRestoredRail(t *testing.T) {
 	s.expect("the follower reports the lost rail", func() bool { return !follower.lostRails()[1].Empty() })
 	s.cutRail(0, follower, true)
 	s.agree(s.except(follower), time.Minute)
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-		restored = restored || h == follower && hasEvent(out, control.EventRailBack)
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+		restored = restored || h == follower && hasEvent(out, protocol.EventRailBack)
 	}
 	s.net.heal()
 	s.agree(s.hosts, time.Minute)
@@ -138,14 +139,14 @@ func TestRejoinRestoresNoDeadRail(t *testing.T) {
 		follower := s.followers(1)[0]
 		s.cutRail(1, follower, true)
 		s.expect("the follower reports the lost rail", func() bool { return !follower.lostRails()[1].Empty() })
-		s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-			if h == follower && hasEvent(out, control.EventRailBack) {
+		s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+			if h == follower && hasEvent(out, protocol.EventRailBack) {
 				t.Errorf("away for %v: the follower reports the dead rail as restored at %v", away, s.Now)
 			}
 		}
 		follower.leaveUntilJoin()
 		s.Run(away)
-		command(control.OrderJoin, follower)
+		command(protocol.OrderJoin, follower)
 		s.agree(s.hosts, time.Minute)
 		s.Run(5 * time.Second)
 	}
@@ -158,7 +159,7 @@ func TestNodeThatLeftShowsNoLostRail(t *testing.T) {
 	follower := s.followers(1)[0]
 	s.cutRail(1, follower, true)
 	s.expect("the follower reports the lost rail", func() bool { return !follower.lostRails()[1].Empty() })
-	command(control.OrderLeave, follower)
+	command(protocol.OrderLeave, follower)
 	s.Run(3 * time.Second)
 	s.cutRail(1, follower, false)
 	if s.Run(time.Minute); !follower.lostRails()[1].Empty() {
@@ -174,10 +175,10 @@ func TestLateFirstViewRestoresNoDeadRail(t *testing.T) {
 		o.Founders, o.Contacts, o.Rails = 5, 5, 2
 		s := newScenario(t, o)
 		lost := false
-		s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 			for _, e := range out.Events {
-				lost = lost || h == s.ranked[0] && e.Kind == control.EventRailLost
-				if e.Kind == control.EventRailBack {
+				lost = lost || h == s.ranked[0] && e.Kind == protocol.EventRailLost
+				if e.Kind == protocol.EventRailBack {
 					t.Errorf("delay %v: %s reports that the dead rail %d of %v works again", delay, h.name, e.Rail, e.Nodes)
 				}
 			}

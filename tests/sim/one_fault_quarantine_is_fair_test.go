@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // This file checks that only a node's own failures count towards its quarantine (G13).
@@ -35,9 +35,9 @@ func TestSwitchStallsQuarantineNoNode(t *testing.T) {
 		if (stall.Scope == ScopeSwitch || stall.Scope == ScopeNetwork) && !looksLikeCrash {
 			s.stall(at, Stall{Scope: ScopeLink, Direction: stall.Direction, Length: stall.Length + 2*time.Second})
 		}
-		s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+		s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 			for _, e := range out.Events {
-				if e.Kind == control.EventQuarantined {
+				if e.Kind == protocol.EventQuarantined {
 					t.Errorf("G13: seed %d, %v at %s: %s quarantines %v", seed, stall, at.name, h.name, e.Nodes)
 				}
 			}
@@ -60,9 +60,9 @@ func TestQuarantineCountSurvivesLeavesAndLeaders(t *testing.T) {
 	var gone []*host
 	for crashes := 1; crashes <= 3; crashes++ {
 		gone = append(gone, s.leaderOf(0, 1))
-		command(control.OrderLeave, victim, s.leaderOf(0, 1))
+		command(protocol.OrderLeave, victim, s.leaderOf(0, 1))
 		s.Run(3 * time.Second)
-		command(control.OrderJoin, victim)
+		command(protocol.OrderJoin, victim)
 		s.agree(s.except(gone...), 5*time.Second)
 		s.Run(3 * time.Second)
 		victim.powerOff()

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // This file checks that a node stays in the view while its kernel answers, directly or through another member (G5).
@@ -96,13 +96,13 @@ func TestAccusedMemberStaysIfItAnswers(t *testing.T) {
 func TestLateJoinRequestRemovesNoNode(t *testing.T) {
 	s := startGroup(t, 5, 3)
 	victim, lead := s.followers(1)[0], s.leader()
-	m := control.Message{Kind: control.MessageJoin, Cluster: "sim", From: victim.peer, Keys: victim.reg.Keys}
+	m := protocol.Message{Kind: protocol.MessageJoin, Cluster: "sim", From: victim.peer, Keys: victim.reg.Keys}
 	m.From.Incarnation = victim.reg.Incarnation
 	powerCycle(victim)
 	s.expect("the node has rejoined", func() bool { return s.agreed(s.hosts) && victim.reg.Incarnation != m.From.Incarnation })
 	namesake := m
 	namesake.From.RPC, namesake.From.Incarnation = s.followers(2)[1].peer.RPC, m.From.Incarnation+1<<32
-	for _, m := range []control.Message{m, namesake} {
+	for _, m := range []protocol.Message{m, namesake} {
 		lead.inject(&m)
 		s.expectNoDecision(float64(2 * s.Rounds))
 	}

@@ -4,7 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that a network stall removes only nodes that a quorum could not reach, and no node after the network
@@ -20,7 +21,7 @@ func TestNetworkStallRemovesNoNode(t *testing.T) {
 					s.stall(nil, Stall{Scope: ScopeNetwork, Length: length, Skew: s.Interval})
 					s.Run(length)
 				}) {
-					if m.Message.Kind == control.MessageLeave {
+					if m.Message.Kind == protocol.MessageLeave {
 						t.Fatalf("groups of %v: %s gives up its slot during the stall", sizes, m.by.name)
 					}
 				}
@@ -39,8 +40,8 @@ func TestLongStallKeepsTheGeneration(t *testing.T) {
 		s.Run(19 * time.Second)
 		s.Loss = 1
 		s.Run(4 * time.Second)
-		s.Loss, s.beforeRequest = 0, func(_ *host, f *control.Frame) {
-			if f.Kind == control.KindPrepare && f.Level == 1 && f.Ballot.Generation() == 1 {
+		s.Loss, s.beforeRequest = 0, func(_ *host, f *rules.Frame) {
+			if f.Kind == rules.KindPrepare && f.Level == 1 && f.Ballot.Generation() == 1 {
 				f.Cluster++
 			}
 		}
@@ -170,7 +171,7 @@ func TestSecondStallBeforeFounderIsBack(t *testing.T) {
 		o.Seed, o.Kernel, o.FoundWait, o.Founders, o.Contacts = seed, true, 10*time.Second, 2, 2
 		s := startCluster(t, o)
 		lacking := uint64(0)
-		s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+		s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 			if v := out.View; v != nil && (v.Group(0) == nil || v.Group(3) == nil) {
 				lacking = v.Epoch()
 			}
@@ -206,7 +207,7 @@ func TestReelectedLeaderEndsAdmissionOfSuccessor(t *testing.T) {
 }
 
 // deliverAfterStall stalls the whole network for ten seconds, and then delivers a notice to h.
-func (s scenario) deliverAfterStall(h *host, notice *control.Message) {
+func (s scenario) deliverAfterStall(h *host, notice *protocol.Message) {
 	for _, other := range s.hosts {
 		s.isolate(other.id, true)
 	}
@@ -220,9 +221,9 @@ func (s scenario) deliverAfterStall(h *host, notice *control.Message) {
 func TestDelayedNoticeRemovesNoLaterIncarnation(t *testing.T) {
 	s := startGroup(t, 5, 3)
 	h := s.hosts[4]
-	var notice *control.Message
-	s.afterStep = func(at *host, in *control.HostInput, _ *control.HostOutput) {
-		if m := in.Message; at == h && m != nil && m.Answer != nil && m.Answer.Status == control.AnswerRemoved {
+	var notice *protocol.Message
+	s.afterStep = func(at *host, in *protocol.HostInput, _ *protocol.HostOutput) {
+		if m := in.Message; at == h && m != nil && m.Answer != nil && m.Answer.Status == protocol.AnswerRemoved {
 			notice = m
 		}
 	}
@@ -247,9 +248,9 @@ func TestDelayedNoticeRemovesNoLaterIncarnation(t *testing.T) {
 func TestDelayedNoticeOfLaterInstanceRemovesNoMember(t *testing.T) {
 	s := startCluster(t, kernelPaced(layout(2, 2, 2, 1)))
 	h := s.hosts[6]
-	var notice *control.Message
-	s.afterStep = func(at *host, in *control.HostInput, _ *control.HostOutput) {
-		if m := in.Message; at == h && m != nil && m.Level == 1 && m.Answer != nil && m.Answer.Status == control.AnswerRemoved {
+	var notice *protocol.Message
+	s.afterStep = func(at *host, in *protocol.HostInput, _ *protocol.HostOutput) {
+		if m := in.Message; at == h && m != nil && m.Level == 1 && m.Answer != nil && m.Answer.Status == protocol.AnswerRemoved {
 			notice = m
 		}
 	}
@@ -260,12 +261,12 @@ func TestDelayedNoticeOfLaterInstanceRemovesNoMember(t *testing.T) {
 	s.agree(s.hosts, time.Minute)
 	s.Run(10 * time.Second)
 	s.require("a notice of removal", notice != nil)
-	place := control.SeatAt(1)
+	place := rules.SeatAt(1)
 	if !notice.Seat {
-		place = control.LeaderAt(1)
+		place = rules.LeaderAt(1)
 	}
 	before := *h.kernel.Registers[place]
-	s.require("the node to have rejoined level 1", before.State == control.RegisterMember)
+	s.require("the node to have rejoined level 1", before.State == rules.RegisterMember)
 	s.deliverAfterStall(h, notice)
 	s.Run(s.Interval / 10)
 	if h.kernel.Registers[place].Incarnation != before.Incarnation {

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // This file checks that nodes of one group that fail at about the same time are removed in the same view (G7).
@@ -75,7 +75,7 @@ func TestLeaderAndMemberFailInOneView(t *testing.T) {
 					}
 				}
 				between := map[uint64]bool{}
-				s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+				s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 					if out.View != nil && out.View.Top.Len() == len(s.hosts)-1 {
 						between[out.View.Epoch()] = true
 					}

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // This file checks that epochs and the changes of a group take a detour around a cut path (G16).
@@ -132,9 +132,9 @@ func TestForwardingEndsAfterRepair(t *testing.T) {
 	leader, m := s.leaderOf(0, group), s.ordinaryMemberOf(group)
 	s.MessageDelay = 0 // As on a real network, two hops take longer than one.
 	forwarded := 0
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for i := range out.Messages {
-			if out.Messages[i].Message.Kind == control.MessageForward {
+			if out.Messages[i].Message.Kind == protocol.MessageForward {
 				forwarded++
 			}
 		}

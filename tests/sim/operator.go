@@ -5,8 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
 	"rollcall/control/awaiting"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file plays the operator, who shuts a cluster down, and who follows docs/troubleshoot.md after hosts are lost.
@@ -94,13 +95,13 @@ func (w *World) followProcedure(founders []*host) {
 	w.tracef(h.id, "operator", "%s", code)
 	switch {
 	case code == awaiting.Quorum && w.Top == 0:
-		h.tryCommand(control.HostInput{Order: control.OrderShutdown, Force: true})
+		h.tryCommand(protocol.HostInput{Order: protocol.OrderShutdown, Force: true})
 		w.Run(time.Second)
 		w.rejoinAll()
 	case code == awaiting.Quorum, code == awaiting.Isolated, code == awaiting.SeatsQuorum:
 		w.removeLostVoters(h, founders)
 	case code == awaiting.Vote:
-		h.try(control.OrderRecover)
+		h.try(protocol.OrderRecover)
 	case code == awaiting.InstanceNotOver:
 		w.abandonInstance(founders)
 	case code == awaiting.Founders:
@@ -115,13 +116,13 @@ func (w *World) followProcedure(founders []*host) {
 // must be abandoned, which takes a majority of the founders.
 func (w *World) removeLostVoters(h *host, founders []*host) {
 	hasSeat := func(h *host) bool {
-		return h.up && h.kernel.Registers[control.SeatAt(w.Top)].State == control.RegisterMember
+		return h.up && h.kernel.Registers[rules.SeatAt(w.Top)].State == rules.RegisterMember
 	}
 	switch other := slices.IndexFunc(w.hosts, hasSeat); {
 	case hasSeat(h):
-		h.try(control.OrderRecover)
+		h.try(protocol.OrderRecover)
 	case other >= 0:
-		w.hosts[other].try(control.OrderRecover)
+		w.hosts[other].try(protocol.OrderRecover)
 	case 2*len(founders) <= w.Founders:
 		w.replaceLostFounders()
 	default:
@@ -131,7 +132,7 @@ func (w *World) removeLostVoters(h *host, founders []*host) {
 
 func (w *World) abandonInstance(founders []*host) {
 	for _, founder := range founders {
-		founder.tryCommand(control.HostInput{Order: control.OrderAbandon, Abandon: w.ledger.head.instance})
+		founder.tryCommand(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: w.ledger.head.instance})
 	}
 }
 

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // Profile is the timing in a daemon's configuration file.
@@ -68,6 +68,6 @@ func (h *host) changeProfile(p *Profile, stopping time.Duration) {
 		restart()
 		return
 	}
-	h.command(control.OrderResign, 0)
+	h.command(protocol.OrderResign, 0)
 	h.w.After(stopping, restart)
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/tests/lab/scenarios"
 	"rollcall/tests/must"
 )
@@ -19,7 +19,7 @@ var verbs = map[string]func(*host){
 	"off":   (*host).powerOff,
 	"on":    (*host).powerOn,
 	"leave": (*host).leaveUntilJoin,
-	"join":  func(h *host) { h.command(control.OrderJoin, 0) },
+	"join":  func(h *host) { h.command(protocol.OrderJoin, 0) },
 }
 
 // playOutage runs the steps of an outage and requires all hosts to agree soon afterward. An unaffected host must keep

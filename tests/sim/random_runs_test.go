@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/tests/must"
 )
 
@@ -496,7 +496,7 @@ func TestEveryMomentTriggersFaults(t *testing.T) {
 // repeatMessages makes a run deliver a third of its messages a second time, up to 300 intervals later.
 func repeatMessages(o *Options) {
 	r := rand.New(rand.NewPCG(o.Seed, 1))
-	o.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	o.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		w := h.w
 		for i := range out.Messages {
 			to := w.hostOf(out.Messages[i].To)

@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that the founders restart a cluster that has lost power or its quorum (G8), also with new addresses
@@ -77,7 +78,7 @@ func TestRootRebootedEarly(t *testing.T) {
 // startWithLastingGroups starts four groups of seven, and fails the test if a later epoch lacks one of them.
 func startWithLastingGroups(t *testing.T) scenario {
 	s := startCluster(t, kernelPaced(multiGroup(4, 7)))
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		if v := out.View; v != nil && len(v.Top.Below) < 4 && !t.Failed() {
 			t.Errorf("%s publishes epoch %d with %d of 4 groups", h.name, v.Epoch(), len(v.Top.Below))
 		}
@@ -190,11 +191,11 @@ func TestGroupLeaderFindsSeatsWithNewAddresses(t *testing.T) {
 	s := startCluster(t, o)
 	s.Run(10 * time.Second)
 	founders := s.ranked[:s.Founders]
-	seats := slices.DeleteFunc(s.except(founders...), func(h *host) bool { return !h.kernel.Registers[control.SeatAt(1)].Serves() })
+	seats := slices.DeleteFunc(s.except(founders...), func(h *host) bool { return !h.kernel.Registers[rules.SeatAt(1)].Serves() })
 	each(founders, (*host).powerOff)
 	s.readdress(seats, false)
 	s.expect("the seats' hosts are back in their groups", func() bool {
-		return !slices.ContainsFunc(seats, func(h *host) bool { return h.reg.State != control.RegisterMember })
+		return !slices.ContainsFunc(seats, func(h *host) bool { return h.reg.State != rules.RegisterMember })
 	})
 	each(founders, (*host).powerOn)
 	s.agree(s.hosts, 15*time.Second)
@@ -236,7 +237,7 @@ func TestReplacedFoundersLearnFromLeader(t *testing.T) {
 		h.powerOn()
 	}
 	s.expect("both founders have seats", func() bool {
-		return !slices.ContainsFunc(lost, func(h *host) bool { return h.kernel.Registers[control.SeatAt(1)].State != control.RegisterMember })
+		return !slices.ContainsFunc(lost, func(h *host) bool { return h.kernel.Registers[rules.SeatAt(1)].State != rules.RegisterMember })
 	})
 }
 
@@ -261,10 +262,10 @@ func TestShutdownIsRememberedAfterFounderLeft(t *testing.T) {
 	s := startCluster(t, o)
 	founders := s.ranked[:3]
 	transfer := func() {
-		s.leaderOf(1, 0).command(control.OrderResign, 0)
+		s.leaderOf(1, 0).command(protocol.OrderResign, 0)
 		s.Run(5 * time.Second)
 	}
-	founders[0].command(control.OrderLeave, 0)
+	founders[0].command(protocol.OrderLeave, 0)
 	s.Run(15 * time.Second)
 	transfer()
 	transfer()
@@ -274,7 +275,7 @@ func TestShutdownIsRememberedAfterFounderLeft(t *testing.T) {
 	last.powerOn()
 	s.Run(15 * time.Second)
 	transfer()
-	founders[1].command(control.OrderShutdown, 0)
+	founders[1].command(protocol.OrderShutdown, 0)
 	s.Run(10 * time.Second)
 
 	each(s.hosts, (*host).powerOff)
@@ -293,11 +294,11 @@ func TestFounderThatLeftHelpsRestartAfterMissedShutdown(t *testing.T) {
 	o.Hosts, o.Kernel, o.Disk = 6, true, 20*time.Millisecond
 	s := startGroupWith(t, o)
 	n := s.hosts
-	n[1].command(control.OrderLeave, 0)
+	n[1].command(protocol.OrderLeave, 0)
 	s.Run(3 * time.Second)
 	rest := s.except(n[1], n[5])
 	s.partition(n[5])
-	n[5].command(control.OrderShutdown, 0)
+	n[5].command(protocol.OrderShutdown, 0)
 	s.Run(time.Minute)
 	s.partition()
 	s.agree(rest, time.Minute)

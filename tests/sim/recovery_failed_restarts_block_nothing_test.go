@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that the votes and promises of a failed restart do not keep a cluster from recovering (G8).
@@ -18,7 +19,7 @@ func startWithFailedRestart(t *testing.T) (scenario, []*host) {
 	s.partition(n[2], n[5], n[6])
 	powerCycle(n[:2]...)
 	s.until(s.Now+time.Minute, func() bool {
-		n[4].dropReceived(control.MessagePropose)
+		n[4].dropReceived(protocol.MessagePropose)
 		return n[3].reg.Promised.Generation() == 2
 	})
 	each(n[:2], (*host).powerOff)
@@ -57,12 +58,12 @@ func TestSeatGivesUpPromiseOfFailedRestart(t *testing.T) {
 			o := multiGroup(3, 5)
 			o.Seed, o.Kernel, o.FoundWait = seed, true, 10*time.Second
 			s := startCluster(t, o)
-			seat := func(h *host) *control.Register { return h.kernel.Registers[control.SeatAt(1)] }
+			seat := func(h *host) *rules.Register { return h.kernel.Registers[rules.SeatAt(1)] }
 			var founders, others []*host
 			for _, h := range s.hosts {
 				if h.rank < 3 {
 					founders = append(founders, h)
-				} else if seat(h).State == control.RegisterMember {
+				} else if seat(h).State == rules.RegisterMember {
 					others = append(others, h)
 				}
 			}
@@ -216,7 +217,7 @@ func TestWithdrawalThatAVoterMissedBlocksNothing(t *testing.T) {
 	hasVote := func(h *host) bool { return len(h.record().Votes) > 0 }
 	powerCycle(n...)
 	s.runTo("the votes", func() bool {
-		n[0].dropReceived(control.MessageVote)
+		n[0].dropReceived(protocol.MessageVote)
 		return hasVote(n[1]) && hasVote(n[2]) && hasVote(n[4])
 	})
 	each(n[3:], (*host).powerOff)

@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -19,22 +20,22 @@ func TestLostFirstRosterIsResent(t *testing.T) {
 	o.Founders = 5
 	s := newScenario(t, o)
 	founded, lost := 0, 0
-	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for i := range out.Events {
-			if e := &out.Events[i]; e.Kind == control.EventFounded && e.Level == 1 {
+			if e := &out.Events[i]; e.Kind == protocol.EventFounded && e.Level == 1 {
 				founded++
 			}
 		}
 		if founded > 0 && lost == 0 {
 			before := len(out.Messages)
-			out.Messages = slices.DeleteFunc(out.Messages, func(l control.Envelope) bool {
-				return l.Message.Kind == control.MessageRoster && l.Message.Level == 1
+			out.Messages = slices.DeleteFunc(out.Messages, func(l protocol.Envelope) bool {
+				return l.Message.Kind == protocol.MessageRoster && l.Message.Level == 1
 			})
 			lost = before - len(out.Messages)
 		}
 		if founded == 1 && s.Epochs == 0 { // A request for a seat would also make the founder send the roster.
-			out.Messages = slices.DeleteFunc(out.Messages, func(l control.Envelope) bool {
-				return l.Message.Kind == control.MessageJoin && l.Message.Level == 1
+			out.Messages = slices.DeleteFunc(out.Messages, func(l protocol.Envelope) bool {
+				return l.Message.Kind == protocol.MessageJoin && l.Message.Level == 1
 			})
 		}
 	}
@@ -83,7 +84,7 @@ func TestGroupFormsAlthoughItsDaemonRestarts(t *testing.T) {
 	for i := range 3 {
 		s := boot(t, kernelPaced(multiGroup(3, 1)))
 		h := s.hosts[i]
-		joining := func() bool { return h.kernel.Registers[control.SeatAt(0)].State == control.RegisterJoining }
+		joining := func() bool { return h.kernel.Registers[rules.SeatAt(0)].State == rules.RegisterJoining }
 		if s.until(s.Now+time.Minute, joining); !joining() {
 			t.Fatalf("%s never began to form its group", h.name)
 		}
@@ -104,7 +105,7 @@ func TestRecoveryIfProposerDiesAfterFirstRoster(t *testing.T) {
 				if shutdown {
 					s.agree(s.hosts, time.Minute)
 					s.Run(5 * time.Second)
-					s.ranked[1].command(control.OrderShutdown, 0)
+					s.ranked[1].command(protocol.OrderShutdown, 0)
 					s.Run(3 * time.Second)
 					s.rejoinAll()
 				}
@@ -123,9 +124,9 @@ func bootstrapWithoutRoster(t *testing.T, lostFor time.Duration, sizes ...int) (
 	o.Kernel, o.Founders, o.Contacts = true, 3, 3
 	s := newScenario(t, o)
 	founder, first := s.ranked[2], time.Duration(0)
-	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
-		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
-			if e.Message.Kind != control.MessageRoster || e.Message.Level != s.Top || s.hostOf(e.To) != founder {
+	s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool {
+			if e.Message.Kind != protocol.MessageRoster || e.Message.Level != s.Top || s.hostOf(e.To) != founder {
 				return false
 			}
 			if first == 0 {
@@ -149,7 +150,7 @@ func TestStartingFounderGetsItsSeat(t *testing.T) {
 				powerCycle(founder)
 			}
 			s.Run(8 * time.Second)
-			if founder.kernel.Registers[control.SeatAt(1)].State != control.RegisterMember {
+			if founder.kernel.Registers[rules.SeatAt(1)].State != rules.RegisterMember {
 				t.Error("the founder has no seat after 8 s")
 			}
 			if took, _ := s.crash(time.Minute, s.ranked[1]); took > 15 {
@@ -191,14 +192,14 @@ func TestRestartWaitsForVoterThatRebooted(t *testing.T) {
 			proposer, voter, absent := s.ranked[0], s.ranked[1], s.ranked[2]
 			var rebooted, listed bool
 			var voted uint64
-			s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+			s.afterStep = func(h *host, in *protocol.HostInput, out *protocol.HostOutput) {
 				for _, e := range out.Messages {
-					if e.Message.Kind == control.MessagePropose && h != voter && !rebooted {
+					if e.Message.Kind == protocol.MessagePropose && h != voter && !rebooted {
 						rebooted = true
 						powerCycle(voter)
 					}
 				}
-				if m := in.Message; m != nil && m.Kind == control.MessageVote && m.From.Name == voter.name && voted == 0 {
+				if m := in.Message; m != nil && m.Kind == protocol.MessageVote && m.From.Name == voter.name && voted == 0 {
 					voted = m.From.Incarnation
 					delay(s, voter)
 				}

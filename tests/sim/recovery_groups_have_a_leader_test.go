@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // This file checks that a leader is replaced if its daemon or its link keeps it from deciding views (G8), and that a
@@ -172,8 +172,8 @@ func TestBusyNewLeaderKeepsLeadership(t *testing.T) {
 		o.Kernel = true
 		o.setTiming(interval, interval/20)
 		s := startGroupWith(t, o)
-		s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-			if slices.ContainsFunc(out.Events, func(e control.Event) bool { return e.Kind == control.EventElected }) {
+		s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+			if slices.ContainsFunc(out.Events, func(e protocol.Event) bool { return e.Kind == protocol.EventElected }) {
 				h.starve(25 * time.Millisecond)
 			}
 		}

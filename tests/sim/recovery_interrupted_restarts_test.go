@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // TestInheritedRestartKeepsRunningGroupsInEveryEpoch loses the proposer of a restart before its first view is decided.
@@ -28,7 +28,7 @@ func interruptInstance(t *testing.T, seed uint64) scenario {
 	s := startCluster(t, o)
 	s.Run(10 * time.Second)
 	powerCycle(s.voters()...)
-	lacksSeat := func(h *host) bool { return !h.kernel.Registers[control.SeatAt(1)].Serves() }
+	lacksSeat := func(h *host) bool { return !h.kernel.Registers[rules.SeatAt(1)].Serves() }
 	s.runTo("the founders' slots", func() bool { return !slices.ContainsFunc(s.ranked[:3], lacksSeat) })
 	s.ranked[0].powerOff()
 	return s
@@ -41,7 +41,7 @@ func TestInstanceOutlastsItsProposerBesideRunningGroups(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			s := interruptInstance(t, seed)
 			next, deadline := s.ranked[1], s.Now+RecoveryTime
-			s.until(deadline, func() bool { return !next.kernel.Registers[control.SeatAt(1)].Serves() })
+			s.until(deadline, func() bool { return !next.kernel.Registers[rules.SeatAt(1)].Serves() })
 			s.within(s.FoundWait/2, func() bool { return next.reg.Instance == 1 || next.record().Tried == 3 })
 			s.require("no slot in the old instance", next.reg.Instance != 1)
 			s.require("a prompt proposal", next.record().Tried == 3)

@@ -6,13 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // isJoiningWithView reports whether the host's top-level register has accepted a view, but is no member yet.
 func (h *host) isJoiningWithView() bool {
-	r := h.kernel.Registers[control.SeatAt(h.w.Top)]
-	return r.State == control.RegisterJoining && r.Accepted.Seq != 0
+	r := h.kernel.Registers[rules.SeatAt(h.w.Top)]
+	return r.State == rules.RegisterJoining && r.Accepted.Seq != 0
 }
 
 // TestJoiningFoundersFinishTheFirstView loses the proposer before its first view is decided. The other founders must

@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/tests/must"
 )
 
@@ -206,14 +206,14 @@ func TestWorkWhileNodesAreAwaited(t *testing.T) {
 	must.NeedTime(t)
 	for name, work := range map[string]func(s scenario, rest []*host) []*host{
 		"shutdown": func(s scenario, rest []*host) []*host {
-			rest[0].try(control.OrderShutdown)
+			rest[0].try(protocol.OrderShutdown)
 			s.Run(6 * time.Second)
 			s.require("that all have left", s.vacant(rest))
 			s.rejoinAll()
 			return rest
 		},
 		"rolling restart": func(s scenario, rest []*host) []*host {
-			each(rest, func(h *host) { h.try(control.OrderResign); s.Run(time.Second); restartDaemons(h); s.Run(time.Second) })
+			each(rest, func(h *host) { h.try(protocol.OrderResign); s.Run(time.Second); restartDaemons(h); s.Run(time.Second) })
 			return rest
 		},
 		"restart of all daemons":  func(s scenario, rest []*host) []*host { restartDaemons(rest...); return rest },

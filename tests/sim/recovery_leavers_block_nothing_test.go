@@ -7,7 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that nodes can leave and rejoin, and that the remaining nodes can still decide views (G8).
@@ -20,16 +21,16 @@ func TestLeave(t *testing.T) {
 			leaver = s.leader()
 		}
 		gone := slotsOf(leaver)
-		leaver.command(control.OrderLeave, 0)
+		leaver.command(protocol.OrderLeave, 0)
 		s.expectAgreement("the other nodes agree", s.except(leaver))
 		if r := removals(); len(r) != 1 || r[0].gone != gone {
 			t.Fatalf("removals %+v, want one of %s", r, slots(gone))
 		}
 		s.expectNoDecision(300)
-		if leaver.reg.State != control.RegisterVacant {
+		if leaver.reg.State != rules.RegisterVacant {
 			t.Errorf("%s has left, but its register is in state %d", leaver.name, leaver.reg.State)
 		}
-		leaver.command(control.OrderJoin, 0)
+		leaver.command(protocol.OrderJoin, 0)
 		s.expectAgreement("the node has rejoined", s.hosts)
 	}
 }
@@ -42,13 +43,13 @@ func TestLastMemberAnnouncesRemovalBeforeLeaving(t *testing.T) {
 	s := startGroupWith(t, o)
 	last, leaver := s.leader(), s.followers(1)[0]
 	s.Loss = 1 // Only frames are dropped, so leave messages still arrive.
-	leaver.command(control.OrderLeave, 0)
+	leaver.command(protocol.OrderLeave, 0)
 	s.expect("the follower is removed", func() bool { return last.reg.Committed.Members == slotsOf(last) })
-	last.command(control.OrderLeave, 0)
+	last.command(protocol.OrderLeave, 0)
 	s.Run(2 * s.Interval)
 	s.Loss = 0
 	s.expect("both nodes have left", func() bool {
-		return last.reg.State == control.RegisterVacant && leaver.reg.State == control.RegisterVacant
+		return last.reg.State == rules.RegisterVacant && leaver.reg.State == rules.RegisterVacant
 	})
 }
 
@@ -64,9 +65,9 @@ func TestAllVotersLeave(t *testing.T) {
 			s.awaitBalancedSeats()
 		}
 		leavers := s.voters()
-		command(control.OrderLeave, leavers...)
+		command(protocol.OrderLeave, leavers...)
 		s.agree(s.except(leavers...), 30*time.Second)
-		command(control.OrderJoin, leavers...)
+		command(protocol.OrderJoin, leavers...)
 		s.agree(s.hosts, 30*time.Second)
 		if i := s.hosts[0].daemon.view.Instance; i != 1 {
 			t.Errorf("seed %d: the cluster ended and restarted as instance %d", seed, i)
@@ -82,7 +83,7 @@ func TestAllNodesLeaveAndRejoin(t *testing.T) {
 		s := startCluster(t, o)
 		each(s.hosts, (*host).leaveUntilJoin)
 		s.Run(time.Duration(seed) * time.Second)
-		command(control.OrderJoin, s.hosts...)
+		command(protocol.OrderJoin, s.hosts...)
 		s.agree(s.hosts, 30*time.Second)
 	}
 }
@@ -106,8 +107,8 @@ func TestLeavingVoterBlocksNoRemoval(t *testing.T) {
 			}
 		}
 		first, leaver := others[0], others[1]
-		s.afterDecision = func(level uint8, p control.Proposal) {
-			if level == 1 && control.Voters(1, p.New).Len() < 7 {
+		s.afterDecision = func(level uint8, p rules.Proposal) {
+			if level == 1 && rules.Voters(1, p.New).Len() < 7 {
 				s.After(0, func() { each(founders, (*host).powerOff) })
 			}
 		}
@@ -115,7 +116,7 @@ func TestLeavingVoterBlocksNoRemoval(t *testing.T) {
 		s.expect("the founders have crashed", func() bool { return !founders[0].up })
 		s.afterDecision = nil
 		s.Run(time.Duration(rounds) * s.Interval)
-		leaver.command(control.OrderLeave, 0)
+		leaver.command(protocol.OrderLeave, 0)
 		gone := append(founders, first)
 		// The crashes cannot have been detected yet, so the voter is released and too few voters remain.
 		if rounds < 2 {
@@ -137,7 +138,7 @@ func TestCanceledDepartureEnds(t *testing.T) {
 		each(founders, (*host).powerOff)
 		s.expectAgreement("the founders are removed", s.except(founders...))
 		leavers := s.ranked[5:]
-		command(control.OrderLeave, leavers...)
+		command(protocol.OrderLeave, leavers...)
 		s.Run(25 * time.Second)
 		for _, h := range leavers {
 			if !s.leader().reg.Committed.Members.Has(h.reg.Slot) || !s.leader().tally.Withheld.Has(h.reg.Slot) {
@@ -145,7 +146,7 @@ func TestCanceledDepartureEnds(t *testing.T) {
 			}
 		}
 		if canceled {
-			command(control.OrderJoin, leavers...)
+			command(protocol.OrderJoin, leavers...)
 			s.agree(s.except(founders...), 20*time.Second)
 			leavers = nil
 		}
@@ -188,9 +189,9 @@ func TestLeaverStaysWhileOnlyItKnowsTheView(t *testing.T) {
 	o.Rounds = 32 // The remaining member must stay in the view while it is cut off.
 	s := startGroupWith(t, o)
 	first := s.leader()
-	first.command(control.OrderLeave, 0)
+	first.command(protocol.OrderLeave, 0)
 	s.expectAgreement("another node leads", s.except(first))
-	first.command(control.OrderJoin, 0)
+	first.command(protocol.OrderJoin, 0)
 	// Its slot is lower than the leader's, so it breaks the tie in a group of these two.
 	s.expectAgreement("the node has rejoined", s.hosts)
 
@@ -199,15 +200,15 @@ func TestLeaverStaysWhileOnlyItKnowsTheView(t *testing.T) {
 	s.expectAgreement("the crashed node is removed", s.except(knows))
 	knows.powerOn()
 	s.Run(2 * s.Interval) // The node has asked to join, but no roster lists it yet.
-	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
-		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool { return strings.HasPrefix(e.To, stays.name) })
+	s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool { return strings.HasPrefix(e.To, stays.name) })
 	}
 	s.expect("the node has joined", func() bool { return leader.reg.Committed.Members.Len() == 4 })
 	leaver := s.except(leader, stays, knows)[0]
 	slot := leaver.reg.Slot
-	leaver.command(control.OrderLeave, 0)
+	leaver.command(protocol.OrderLeave, 0)
 	s.until(s.Now+s.timeout(), func() bool { return !leader.reg.Committed.Members.Has(slot) })
-	knows.command(control.OrderLeave, 0)
+	knows.command(protocol.OrderLeave, 0)
 	s.Run(20 * s.Interval)
 	s.isolate(stays.id, true)
 	s.Run(25 * s.Interval) // The leaving node's lease ends meanwhile.
@@ -234,10 +235,10 @@ func TestLeaverDoesNotWaitForLaterLeavers(t *testing.T) {
 	s := startGroupWith(t, o)
 	leavers, began := s.hosts[4:], s.Now
 	for _, h := range leavers {
-		h.command(control.OrderLeave, 0)
+		h.command(protocol.OrderLeave, 0)
 		s.Run(300 * time.Millisecond)
 	}
-	if first := leavers[0]; first.reg.State != control.RegisterVacant {
+	if first := leavers[0]; first.reg.State != rules.RegisterVacant {
 		t.Errorf("%s is still a member %v after it asked to leave", first.name, s.Now-began)
 	}
 }
@@ -254,13 +255,13 @@ func removeRepresentative(t *testing.T, seed uint64, meanwhile func(*host)) (s s
 	s.agree(s.except(former), time.Minute)
 	meanwhile(former)
 	s.Run(5 * time.Second)
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		if h == former {
-			out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool { return e.Message.Level == 1 })
+			out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool { return e.Message.Level == 1 })
 		}
 	}
 	s.isolate(former.id, false)
-	s.expect("the former leader knows of its removal", func() bool { return former.reg.State == control.RegisterVacant })
+	s.expect("the former leader knows of its removal", func() bool { return former.reg.State == rules.RegisterVacant })
 	s.afterStep = nil
 	return s, former
 }
@@ -270,9 +271,9 @@ func removeRepresentative(t *testing.T, seed uint64, meanwhile func(*host)) (s s
 func TestRemovedRepresentativeCompletesLeave(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			s, former := removeRepresentative(t, seed, func(h *host) { h.command(control.OrderLeave, 0) })
-			slot := former.kernel.Registers[control.LeaderAt(1)]
-			if !s.within(time.Minute, func() bool { return slot.State == control.RegisterVacant }) {
+			s, former := removeRepresentative(t, seed, func(h *host) { h.command(protocol.OrderLeave, 0) })
+			slot := former.kernel.Registers[rules.LeaderAt(1)]
+			if !s.within(time.Minute, func() bool { return slot.State == rules.RegisterVacant }) {
 				t.Errorf("%s still has its register at level 1 after a minute: %s", former.name, former.status().Awaiting)
 			}
 		})
@@ -290,7 +291,7 @@ func TestLeaveLastsAsLongAsItsFile(t *testing.T) {
 	powerCycle(withDisk, diskless)
 	s.Run(RecoveryTime)
 	s.agree(s.except(withDisk), time.Second)
-	withDisk.command(control.OrderJoin, 0)
+	withDisk.command(protocol.OrderJoin, 0)
 	s.agree(n, RecoveryTime)
 }
 
@@ -303,7 +304,7 @@ func TestNodeRejoinsAfterAllFoundersHaveLeft(t *testing.T) {
 			s := startCluster(t, o)
 			for i, h := range s.ranked[:3] {
 				s.Run(10 * time.Second)
-				h.command(control.OrderLeave, 0)
+				h.command(protocol.OrderLeave, 0)
 				s.agree(s.ranked[i+1:], time.Minute)
 			}
 			for _, h := range s.ranked[3:] {

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
 	"rollcall/control/awaiting"
+	"rollcall/control/protocol"
 )
 
 // TestLeftFounderReportsNoRunningFounderAsMissing lets a node wait after a shutdown, while all founders' daemons run.
@@ -15,11 +15,11 @@ func TestLeftFounderReportsNoRunningFounderAsMissing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := startCluster(t, defaultTiming(withThreeFounders(sizes...)))
 			s.Run(3 * time.Second)
-			command(control.OrderShutdown, s.root())
+			command(protocol.OrderShutdown, s.root())
 			s.Run(10 * time.Second)
 			waiting := s.ranked[3]
 			powerCycle(waiting)
-			command(control.OrderJoin, waiting)
+			command(protocol.OrderJoin, waiting)
 			s.Run(20 * time.Second)
 			if got := waiting.status(); got.AwaitingCode != awaiting.FounderLeft || strings.Contains(got.Awaiting, "missing") {
 				t.Errorf("all founders answer, but %s awaits %s: %s", waiting.name, got.AwaitingCode, got.Awaiting)

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // TestFoundersWithoutAVoteReplaceTheInstance power-cycles all seats, and loses the proposer of the next instance once
@@ -24,7 +24,7 @@ func TestFoundersWithoutAVoteReplaceTheInstance(t *testing.T) {
 			proposer.powerOff()
 			s.until(s.Now+s.Interval, func() bool { return dropProposalsTo(others...) })
 			if leaves {
-				command(control.OrderLeave, voter)
+				command(protocol.OrderLeave, voter)
 				members = without(members, voter)
 			}
 			s.agree(members, RecoveryTime)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 
@@ -68,7 +68,7 @@ func TestAnyTwoHeadsContinueWhatTwoBegan(t *testing.T) {
 // slot. It must then restart the cluster with the new holder of that slot at the first attempt.
 func TestHeadThatMissedARestartYieldsItsSlot(t *testing.T) {
 	s, heads, _ := startHeads(t, 3)
-	seat := func(h *host) uint16 { return h.kernel.Registers[control.SeatAt(1)].Slot }
+	seat := func(h *host) uint16 { return h.kernel.Registers[rules.SeatAt(1)].Slot }
 	s.isolate(heads[1].id, true)
 	powerCycle(heads[0], heads[2])
 	s.agree(s.except(heads[1]), RecoveryTime)
@@ -100,9 +100,9 @@ func TestRootAwaitsNoWriteAfterMostHeadsHaveLeft(t *testing.T) {
 	others := without(heads, root)
 	s.Latency = s.Interval / 4 // Both requests arrive while another view is under vote.
 	rack[2].powerOff()
-	seat := root.kernel.Registers[control.SeatAt(1)]
+	seat := root.kernel.Registers[rules.SeatAt(1)]
 	s.runTo("a proposal", func() bool { return seat.Accepted.Seq > seat.Committed.Seq })
-	command(control.OrderLeave, others...)
+	command(protocol.OrderLeave, others...)
 	s.Run(5 * time.Second)
 	s.require("a view with one seat", rules.Voters(1, s.ledger.head.proposal.New).Len() == 1)
 	rack[2].powerOn()
@@ -122,7 +122,7 @@ func TestHeadThatHasLeftBeginsNoGeneration(t *testing.T) {
 	if r := heads[0].record(); r.TriedGeneration != 1 {
 		t.Errorf("the last head node has tried generation %d", r.TriedGeneration)
 	}
-	heads[1].try(control.OrderJoin)
+	heads[1].try(protocol.OrderJoin)
 	s.agree(s.except(heads[2]), RecoveryTime)
 }
 
@@ -167,7 +167,7 @@ func TestHeadWithDecidingVoteRestartsAlone(t *testing.T) {
 func TestHeadWithoutDecidingVoteWaits(t *testing.T) {
 	s, heads, _ := startHeads(t, 2)
 	decider, other := s.splitByDecidingVote(heads)
-	decider.try(control.OrderShutdown)
+	decider.try(protocol.OrderShutdown)
 	s.Run(2 * time.Second)
 	s.require("a closed instance", other.record().Closed)
 	s.partition(other)
@@ -296,13 +296,13 @@ func TestHeadWithDecidingVoteDropsTheOther(t *testing.T) {
 	survivor, lost := s.splitByDecidingVote(heads)
 	lost.powerOff()
 	s.agree(s.except(lost), RecoveryTime)
-	survivor.try(control.OrderShutdown)
+	survivor.try(protocol.OrderShutdown)
 	s.Run(5 * time.Second)
 	s.nameFounders(survivor)
 	each(s.hosts, (*host).updateFile)
 	s.rejoinAll() // A daemon that starts joins by itself.
 	s.Run(time.Minute)
-	survivor.tryCommand(control.HostInput{Order: control.OrderAbandon, Abandon: 1})
+	survivor.tryCommand(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 1})
 	s.agree(s.except(lost), RecoveryTime)
 	s.require("the new list", s.Until(RecoveryTime, s.hasNewestFounders))
 	powerCycle(survivor)

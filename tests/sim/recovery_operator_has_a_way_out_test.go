@@ -6,8 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
 	"rollcall/control/awaiting"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks the cases in which a cluster must wait for an operator. The status must name the remedy, and the
@@ -33,10 +34,10 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 		}
 	}
 	s.partition(apart...)
-	seat := control.SeatAt(s.Top)
+	seat := rules.SeatAt(s.Top)
 	var at *host // at is the host that gets the command.
 	for _, h := range here {
-		if h.kernel.Registers[seat].State == control.RegisterMember {
+		if h.kernel.Registers[seat].State == rules.RegisterMember {
 			at = h
 		}
 	}
@@ -55,12 +56,12 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 		t.Errorf("%s awaits %q", at.name, awaits)
 	}
 
-	s.afterDecision = func(level uint8, p control.Proposal) {
+	s.afterDecision = func(level uint8, p rules.Proposal) {
 		if level == s.Top && p.Ballot.Generation() != 2 {
 			t.Errorf("the top level decided %v/%d after the recovery", p.Ballot, p.Seq)
 		}
 	}
-	at.command(control.OrderRecover, 0)
+	at.command(protocol.OrderRecover, 0)
 	s.agree(here, 20*s.Interval) // The view excludes both the crashed and the partitioned hosts.
 	s.Run(time.Minute)
 	for _, h := range apart {
@@ -80,7 +81,7 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 // TestRecoveryBesidePromisedNode runs the recovery on the remaining founder.
 func TestRecoveryBesidePromisedNode(t *testing.T) {
 	s, n, _ := startWithPromisedSurvivor(t)
-	n[2].stepCommand(control.OrderRecover)
+	n[2].stepCommand(protocol.OrderRecover)
 	s.agree(n[2:], time.Minute)
 }
 
@@ -98,7 +99,7 @@ func TestSidesMergeAfterMistakenRecovery(t *testing.T) {
 	}
 	s.partition(minority...)
 	run(5 * time.Second)
-	n[0].stepCommand(control.OrderRecover)
+	n[0].stepCommand(protocol.OrderRecover)
 	run(10 * time.Second)
 	s.require("two valid views", n[0].hasValidView() && n[2].hasValidView())
 	s.partition()
@@ -120,8 +121,8 @@ func TestAbandonBesideSurvivingRegister(t *testing.T) {
 			powerCycle(n[i])
 		}
 		s.Run(30 * time.Second)
-		n[0].command(control.OrderAbandon, 1)
-		n[1].command(control.OrderAbandon, 1)
+		n[0].command(protocol.OrderAbandon, 1)
+		n[1].command(protocol.OrderAbandon, 1)
 		s.agree(n[:2], 20*time.Second)
 	}
 }
@@ -157,7 +158,7 @@ func TestAbandonWithoutAnySeat(t *testing.T) {
 // TestCancelVoteOfFounder follows the procedure without further faults, and then cuts all power.
 func TestCancelVoteOfFounder(t *testing.T) {
 	s, n := startWithBoundFounder(t)
-	n[1].command(control.OrderRecover, 0)
+	n[1].command(protocol.OrderRecover, 0)
 	s.agree(s.except(n[0], n[2]), time.Minute)
 	powerCycle(n[1:]...)
 	s.agree(n[1:], time.Minute)
@@ -176,7 +177,7 @@ func TestVoteOfFounderWithGroupsIsShown(t *testing.T) {
 	powerCycle(f[:2]...)
 	s.until(s.Now+time.Minute, func() bool {
 		for _, h := range seats {
-			h.dropReceived(control.MessagePropose)
+			h.dropReceived(protocol.MessagePropose)
 		}
 		return len(f[1].record().Votes) > 0
 	})
@@ -187,7 +188,7 @@ func TestVoteOfFounderWithGroupsIsShown(t *testing.T) {
 	if st := f[1].status(); st.AwaitingCode != awaiting.Vote {
 		t.Errorf("the founder is bound by a vote, but awaits %q", st.Awaiting)
 	}
-	f[1].command(control.OrderRecover, 0)
+	f[1].command(protocol.OrderRecover, 0)
 	s.Run(time.Minute)
 	if !slices.Contains(s.voters(), f[1]) || !f[1].record().Settled {
 		t.Errorf("the procedure did not free the founder: %+v", f[1].record())
@@ -201,7 +202,7 @@ func TestBlankFounderNamesTheWayOut(t *testing.T) {
 		if got := h.status(); got.AwaitingCode != awaiting.InstanceNotOver || !strings.Contains(got.Awaiting, "`rollcall found --abandon 1`") {
 			t.Errorf("%s awaits %s: %s", h.name, got.AwaitingCode, got.Awaiting)
 		}
-		h.command(control.OrderAbandon, 1)
+		h.command(protocol.OrderAbandon, 1)
 	}
 	s.agree(s.hosts[1:], 10*time.Second)
 }
@@ -215,17 +216,17 @@ func TestMissedShutdownNamesTheWayOut(t *testing.T) {
 		founders := s.ranked[:3]
 		founders[1].killDaemon()
 		s.Run(5 * time.Second)
-		founders[0].command(control.OrderShutdown, 0)
+		founders[0].command(protocol.OrderShutdown, 0)
 		s.Run(5 * time.Second)
 		each(s.ranked[3:], (*host).powerOff)
 		founders[1].startDaemon()
 		s.Run(time.Second)
-		command(control.OrderJoin, founders...)
+		command(protocol.OrderJoin, founders...)
 		s.Run(RecoveryTime)
 		if status := founders[0].status(); status.AwaitingCode != awaiting.InstanceNotOver {
 			t.Errorf("%v: a founder awaits %s: %s", sizes, status.AwaitingCode, status.Awaiting)
 		}
-		each([]*host{founders[0], founders[2]}, func(h *host) { h.command(control.OrderAbandon, 1) })
+		each([]*host{founders[0], founders[2]}, func(h *host) { h.command(protocol.OrderAbandon, 1) })
 		s.agree(founders, RecoveryTime)
 	}
 }
@@ -238,13 +239,13 @@ func TestLastFounderLeavesDuringRestart(t *testing.T) {
 	powerCycle(rebooted...)
 	each(s.ranked[1:3], func(h *host) { s.isolate(h.id, true) })
 	s.until(s.Now+time.Minute, func() bool { return survivor.reg.Promised.Generation() > 1 })
-	founder.command(control.OrderLeave, 0)
+	founder.command(protocol.OrderLeave, 0)
 	s.partition()
 	s.Run(30 * time.Second)
 	if got := s.ranked[1].status(); got.AwaitingCode != awaiting.FounderLeft {
 		t.Errorf("a node awaits %q, want the founder that left", got.Awaiting)
 	}
-	founder.command(control.OrderJoin, 0)
+	founder.command(protocol.OrderJoin, 0)
 	s.agree(s.hosts, time.Minute)
 }
 
@@ -262,8 +263,8 @@ func TestAbandonAfterFoundersHaveRebooted(t *testing.T) {
 	s.Run(3 * time.Second)
 	each(founders, (*host).powerOn)
 	s.Run(25 * time.Second)
-	s.require("a founder to rejoin its group", slices.ContainsFunc(founders, func(h *host) bool { return h.reg.State == control.RegisterMember }))
-	each(founders, func(h *host) { h.command(control.OrderAbandon, 1) })
+	s.require("a founder to rejoin its group", slices.ContainsFunc(founders, func(h *host) bool { return h.reg.State == rules.RegisterMember }))
+	each(founders, func(h *host) { h.command(protocol.OrderAbandon, 1) })
 	s.agree(s.except(lost...), RecoveryTime)
 }
 
@@ -278,15 +279,15 @@ func TestAbandonOnOneFounderAfterAnother(t *testing.T) {
 			each(s.hosts, (*host).powerOff)
 			each(founders, (*host).powerOn)
 			s.Run(30 * time.Second)
-			s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+			s.afterStep = func(h *host, in *protocol.HostInput, out *protocol.HostOutput) {
 				for _, e := range out.Events {
-					if e.Kind == control.EventRefused && in.Abandon != 0 {
+					if e.Kind == protocol.EventRefused && in.Abandon != 0 {
 						t.Errorf("%v, pauses of %v: %s refuses: %s", sizes, pause, h.name, e.Why)
 					}
 				}
 			}
 			for _, h := range founders {
-				h.command(control.OrderAbandon, 1)
+				h.command(protocol.OrderAbandon, 1)
 				s.Run(pause)
 			}
 			s.agree(founders, RecoveryTime)
@@ -301,14 +302,14 @@ func TestAbandonIsRefusedInRunningCluster(t *testing.T) {
 		s := startCluster(t, defaultTiming(withThreeFounders(sizes...)))
 		for h, want := range map[*host]string{s.ranked[1]: "still belongs to a cluster", s.ranked[8]: "not a founder"} {
 			why := ""
-			s.afterStep = func(at *host, _ *control.HostInput, out *control.HostOutput) {
+			s.afterStep = func(at *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 				for _, e := range out.Events {
-					if at == h && e.Kind == control.EventRefused {
+					if at == h && e.Kind == protocol.EventRefused {
 						why = e.Why
 					}
 				}
 			}
-			h.command(control.OrderAbandon, 1)
+			h.command(protocol.OrderAbandon, 1)
 			if s.Run(time.Second); !strings.Contains(why, want) {
 				t.Errorf("%v: %s answers %q, want %q", sizes, h.name, why, want)
 			}

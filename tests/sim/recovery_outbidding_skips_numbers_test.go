@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // This file checks outbidding while the remaining founders reach a surviving register, so that they would normally
@@ -12,7 +12,7 @@ import (
 
 // holdRestart lets n00 propose generation 2 with n02, n03 and n05, and then cuts off n00 and n03. It returns the
 // proposal, which no node has read. The register of n04 survives, and the next restart needs the vote of n05.
-func holdRestart(t *testing.T) (s scenario, proposal *control.Message) {
+func holdRestart(t *testing.T) (s scenario, proposal *protocol.Message) {
 	s = startGroupWith(t, groupWithDisks(6))
 	n := s.hosts
 	s.partition(n[4])
@@ -86,7 +86,7 @@ func TestVoteForAnInstanceIsNotOutbid(t *testing.T) {
 }
 
 // awaitProposalTo lets the host read its present messages, and then removes and returns the next proposal for it.
-func (s scenario) awaitProposalTo(h *host) (m *control.Message) {
+func (s scenario) awaitProposalTo(h *host) (m *protocol.Message) {
 	s.Run(s.Interval)
 	s.until(s.Now+time.Minute, func() bool {
 		m = h.takeProposal()

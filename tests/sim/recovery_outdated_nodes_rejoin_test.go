@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that a node with an outdated register or record joins the running cluster, and does not end it (G8).
@@ -29,7 +30,7 @@ func TestContactFindsNextInstance(t *testing.T) {
 	late.powerOn()
 	s.expectAgreement("the last node has joined", append(two, late))
 	for _, h := range two {
-		h.command(control.OrderLeave, 0)
+		h.command(protocol.OrderLeave, 0)
 	}
 	s.expectAgreement("one node remains", []*host{late})
 	each(two, (*host).powerOff)
@@ -65,11 +66,11 @@ func TestLeaderOfEndedInstanceRejoins(t *testing.T) {
 	s := startGroupWith(t, o)
 	s.Run(2 * time.Second)
 	founder, old := s.hosts[0], s.hosts[1]
-	founder.command(control.OrderLeave, 0)
+	founder.command(protocol.OrderLeave, 0)
 	s.until(s.Now+time.Minute, func() bool { return old.reg.Committed.Members.Len() == 1 })
 	s.partition(old)
 	powerCycle(founder)
-	founder.command(control.OrderJoin, 0)
+	founder.command(protocol.OrderJoin, 0)
 	s.until(s.Now+time.Minute, founder.hasValidView)
 	s.Run(2 * time.Second)
 	if founder.reg.Instance != 2 || old.reg.Instance != 1 || old.tally.Beating == 0 {
@@ -123,9 +124,9 @@ func TestSurvivorJoinsReplacedFounders(t *testing.T) {
 	each(n, (*host).powerOn)
 	s.agree(n, time.Minute)
 	for range 3 {
-		n[3].command(control.OrderLeave, 0)
+		n[3].command(protocol.OrderLeave, 0)
 		s.Run(3 * time.Second)
-		n[3].command(control.OrderJoin, 0)
+		n[3].command(protocol.OrderJoin, 0)
 		s.agree(n, time.Minute)
 	}
 	s.Only = "liveness" // The other checkers would report the repeated numbers.
@@ -188,13 +189,13 @@ func TestLeaderCrashesDuringJoin(t *testing.T) {
 	old, joiner := s.leader(), s.except(s.leader())[3]
 	joiner.powerOff()
 	s.agree(s.except(joiner), 5*time.Second)
-	s.afterStep = func(h *host, in *control.HostInput, _ *control.HostOutput) {
-		if h == joiner && in.Message != nil && in.Message.Kind == control.MessageRoster {
+	s.afterStep = func(h *host, in *protocol.HostInput, _ *protocol.HostOutput) {
+		if h == joiner && in.Message != nil && in.Message.Kind == protocol.MessageRoster {
 			old.powerOff()
 		}
 	}
 	joiner.powerOn()
-	s.expect("the joining node has a slot", func() bool { return joiner.reg.State == control.RegisterJoining })
+	s.expect("the joining node has a slot", func() bool { return joiner.reg.State == rules.RegisterJoining })
 	s.agree(s.except(old), 4*time.Second)
 }
 
@@ -211,12 +212,12 @@ func TestJoinerReturnsAfterLosingItsSlot(t *testing.T) {
 }
 
 // startForSlot starts a cluster. It returns the place of the given kind of slot, and the hosts whose failure frees one.
-func startForSlot(t *testing.T, kind string, interval time.Duration, seed uint64) (scenario, control.Place, []*host) {
-	o, place := layout(3, 3, 3, 5), control.LeaderAt(1)
+func startForSlot(t *testing.T, kind string, interval time.Duration, seed uint64) (scenario, rules.Place, []*host) {
+	o, place := layout(3, 3, 3, 5), rules.LeaderAt(1)
 	if kind == "node" {
-		o, place = layout(6), control.SeatAt(0)
+		o, place = layout(6), rules.SeatAt(0)
 	} else if kind == "seat" {
-		place = control.SeatAt(1)
+		place = rules.SeatAt(1)
 	}
 	o.Kernel, o.Seed, o.Multicast, o.Virtual = true, seed, seed%2 == 0, seed >= 2
 	o.setTiming(interval, time.Millisecond)
@@ -246,16 +247,16 @@ func loseSlot(t *testing.T, kind string, interval time.Duration, seed uint64) {
 		down[1].powerOff()
 	}
 	var joiner *host
-	var roster control.Message
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	var roster protocol.Message
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for _, c := range out.Commands {
-			if joiner == nil && c.Kind == control.CommandJoin && c.Place() == place {
+			if joiner == nil && c.Kind == rules.CommandJoin && c.Place() == place {
 				joiner = h
 				s.isolate(h.id, true)
 			}
 		}
 		for _, e := range out.Messages {
-			if h != joiner && e.Message.Kind == control.MessageRoster && e.Message.Level == s.Top {
+			if h != joiner && e.Message.Kind == protocol.MessageRoster && e.Message.Level == s.Top {
 				roster = e.Message
 			}
 		}

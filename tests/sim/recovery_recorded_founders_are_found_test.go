@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 )
 
 // This file checks that a new founder finds the recorded founders, although its file no longer names them (G8).
@@ -38,7 +39,7 @@ func TestNewFounderFindsAHeadNodeWithAnOldFile(t *testing.T) {
 	s, h := startWithDisks(t, withServiceNodes(1, 1, 3, 3))
 	s.seatsWereSpread = true // The head node keeps its seat, although the newest file does not name it.
 	s.partition(h[2], h[3])
-	h[0].command(control.OrderShutdown, 0)
+	h[0].command(protocol.OrderShutdown, 0)
 	s.Run(5 * time.Second)
 	each(s.except(h[2], h[3]), (*host).powerOff)
 	s.nameFounders(h[6])
@@ -59,13 +60,13 @@ func TestNewHeadRedirectsWhileItWaitsForItsSlot(t *testing.T) {
 	spare.isInMemory = false
 	s.nameFounders(spare)
 	for _, leader := range []*host{s.leaderOf(0, 0), s.leaderOf(0, 1)} {
-		leader.try(control.OrderResign)
+		leader.try(protocol.OrderResign)
 		s.After(s.Latency, leader.killDaemon)
 	}
 	s.Run(4 * s.Latency)
 	for _, h := range s.hosts {
 		if h.killDaemon(); h.group == 1 {
-			h.lastFounders = control.FounderList{}
+			h.lastFounders = record.FounderList{}
 		}
 		s.After(300*time.Millisecond, h.updateFile)
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // This file checks that a restart for which no remaining founder has voted blocks no recovery (G8), and that it can
@@ -13,7 +13,7 @@ import (
 
 // strandRestart lets n00 propose a restart with n02, n03 and n05, and holds back the proposal to the founder n02. Once
 // the other two have voted, it cuts off n00 and n03, which are a quorum of that view. It returns the held proposal.
-func strandRestart(t *testing.T) (s scenario, proposal *control.Message) {
+func strandRestart(t *testing.T) (s scenario, proposal *protocol.Message) {
 	s = startGroupWith(t, groupWithDisks(6))
 	n := s.hosts
 	each(n[1:], (*host).powerOff)
@@ -31,12 +31,12 @@ func strandRestart(t *testing.T) (s scenario, proposal *control.Message) {
 }
 
 // takeProposal removes the unread proposals from the host's daemon. It returns the first, or nil if there is none.
-func (h *host) takeProposal() *control.Message {
-	i := slices.IndexFunc(h.daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessagePropose })
+func (h *host) takeProposal() *protocol.Message {
+	i := slices.IndexFunc(h.daemon.inbox, func(m *protocol.Message) bool { return m.Kind == protocol.MessagePropose })
 	if i < 0 {
 		return nil
 	}
-	defer h.dropReceived(control.MessagePropose)
+	defer h.dropReceived(protocol.MessagePropose)
 	return h.daemon.inbox[i]
 }
 

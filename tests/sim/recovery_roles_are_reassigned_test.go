@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // This file checks that the seats are spread so that a quorum survives the next failure (G8), and that the leadership
@@ -88,12 +88,12 @@ func TestRebootedGroupRegainsSeats(t *testing.T) {
 // although its group has the highest number, because only a voter can become the root. That node must then lead its
 // group and the cluster.
 func TestPreferredLeaderGetsSeatFirst(t *testing.T) {
-	o := multiGroup(control.SeatsWanted+2, 2)
+	o := multiGroup(protocol.SeatsWanted+2, 2)
 	preferred := "g8n1"
 	o.Prefer = []string{preferred}
 	s := boot(t, o)
 	s.agree(s.hosts, 60*time.Second)
-	if !s.Until(60*time.Second, func() bool { return len(s.voters()) == control.SeatsWanted }) {
+	if !s.Until(60*time.Second, func() bool { return len(s.voters()) == protocol.SeatsWanted }) {
 		t.Fatalf("some seats are not filled:\n%s", s.Describe())
 	}
 	leads := func(level uint8, group uint16) bool {

@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 )
 
@@ -48,7 +49,7 @@ func TestServiceNodesRestartAlone(t *testing.T) {
 // seat, and must leave nonetheless.
 func TestServiceNodesRebootBesideComputeNodes(t *testing.T) {
 	withEachServiceLayout(t, func(s scenario, service, _ []*host) {
-		command(control.OrderLeave, service...)
+		command(protocol.OrderLeave, service...)
 		s.Run(15 * time.Second)
 		for _, h := range service {
 			if role := h.status().Role; role != "left" {
@@ -82,7 +83,7 @@ func TestFoundersTakeOverAllSeats(t *testing.T) {
 		s := newScenario(t, o)
 		each(s.hosts, func(h *host) { h.setSeats(true); h.powerOn() })
 		s.Run(time.Minute)
-		s.require("a root that is no founder", s.root().name == "g1n0" && s.seats() == control.SeatsWanted)
+		s.require("a root that is no founder", s.root().name == "g1n0" && s.seats() == protocol.SeatsWanted)
 		removals := s.Removals
 		incarnations := map[*host]uint64{}
 		each(s.hosts, func(h *host) { incarnations[h] = h.reg.Incarnation; h.setSeats(false); s.Run(time.Second) })
@@ -118,12 +119,12 @@ func TestSeatsStayWhileMostFoundersAreOff(t *testing.T) {
 // TestServiceNodesWaitForLeasesOfGroups closes the instance without the knowledge of the other groups, and starts the
 // cluster again immediately. The checker of G3 verifies that their leases have ended by then.
 func TestServiceNodesWaitForLeasesOfGroups(t *testing.T) {
-	for _, order := range []control.Order{control.OrderLeave, control.OrderShutdown} {
+	for _, order := range []protocol.Order{protocol.OrderLeave, protocol.OrderShutdown} {
 		withEachServiceLayout(t, func(s scenario, service, compute []*host) {
 			command(order, service...)
 			s.until(s.Now+15*time.Second, func() bool {
-				each(compute, func(h *host) { h.dropReceived(control.MessageShutdown) })
-				return !slices.ContainsFunc(service, func(h *host) bool { return h.reg.State != control.RegisterVacant })
+				each(compute, func(h *host) { h.dropReceived(protocol.MessageShutdown) })
+				return !slices.ContainsFunc(service, func(h *host) bool { return h.reg.State != rules.RegisterVacant })
 			})
 			for range 10 {
 				s.Run(5 * time.Millisecond)

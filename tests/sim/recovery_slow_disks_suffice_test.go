@@ -4,7 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file checks that a cluster decides views and restarts although its founders write slowly (G8).
@@ -49,7 +50,7 @@ func TestSlowDiskDelaysNoView(t *testing.T) {
 	s := startGroupWith(t, o)
 	s.expect("all records are on disk", func() bool { return s.writing() == 0 })
 	slow, joiner := s.except(s.leader())[0], s.hosts[4]
-	s.afterStep = func(h *host, _ *control.HostInput, _ *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, _ *protocol.HostOutput) {
 		if s.Disk = time.Millisecond; h == slow {
 			s.Disk = time.Minute
 		}
@@ -72,7 +73,7 @@ func TestRestartCompletesOnSlowDisks(t *testing.T) {
 		o := multiGroup(3, 3)
 		o.Kernel, o.FoundWait = true, 10*time.Second
 		s := startCluster(t, o)
-		s.afterStep = func(*host, *control.HostInput, *control.HostOutput) { s.Disk = least + s.upto(time.Second) }
+		s.afterStep = func(*host, *protocol.HostInput, *protocol.HostOutput) { s.Disk = least + s.upto(time.Second) }
 		down := s.except(s.hostsIn(2)[1:]...)
 		each(down, (*host).powerOff)
 		s.Run(10 * time.Second)
@@ -161,7 +162,7 @@ func TestGroupAdmitsNodesWhileItsFounderWrites(t *testing.T) {
 	each(s.hostsIn(2), (*host).powerOff)
 	s.Run(5 * time.Second)
 	joiner.powerOn()
-	if !s.within(5*time.Second, func() bool { return joiner.reg.State == control.RegisterMember }) {
+	if !s.within(5*time.Second, func() bool { return joiner.reg.State == rules.RegisterMember }) {
 		t.Errorf("%s waits for its disk before it admits %s\n%s", slow.name, joiner.name, s.Describe())
 	}
 	if slow.daemon.writing == nil {

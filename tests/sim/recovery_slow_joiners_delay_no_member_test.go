@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // This file checks how long a leader waits for slow joining nodes.
@@ -15,7 +15,7 @@ func (s scenario) bootUntilRoster(hosts []*host) {
 	each(hosts, (*host).powerOn)
 	s.runTo("a roster for each host", func() bool {
 		for _, h := range hosts {
-			if slices.ContainsFunc(h.daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessageRoster }) {
+			if slices.ContainsFunc(h.daemon.inbox, func(m *protocol.Message) bool { return m.Kind == protocol.MessageRoster }) {
 				h.stopDaemon()
 				hosts = without(hosts, h)
 			}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 )
 
@@ -64,7 +64,7 @@ func startWithSeatlessGroup(t *testing.T) (scenario, []*host) {
 	s.Run(15 * time.Second)
 	for _, number := range s.Groups {
 		group := s.hostsIn(number)
-		hasSeat := func(h *host) bool { return h.registers()[control.SeatAt(1)].Serves() }
+		hasSeat := func(h *host) bool { return h.registers()[rules.SeatAt(1)].Serves() }
 		if !slices.ContainsFunc(group, hasSeat) && group[0] == s.leaderOf(0, number) {
 			return s, group
 		}

@@ -7,7 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/record"
+	"rollcall/control/rules"
 )
 
 // This file draws the runs that need a long history: several restarts of the top level, and counters that a cluster
@@ -99,9 +100,9 @@ func (w *World) recordInstance() {
 	if w.Age.Instance == 0 {
 		return
 	}
-	r := control.InstanceRecord{Instance: w.Age.Instance, Epoch: 1, Closed: true}
+	r := record.InstanceRecord{Instance: w.Age.Instance, Epoch: 1, Closed: true}
 	for _, h := range w.ranked[:w.Founders] {
-		r.Voters = append(r.Voters, control.Voter{Name: h.name, RPC: h.peer.RPC})
+		r.Voters = append(r.Voters, record.Voter{Name: h.name, RPC: h.peer.RPC})
 	}
 	for _, h := range w.ranked[:w.Founders] {
 		h.disk, _ = json.Marshal(r) // A struct of plain fields always encodes.
@@ -144,8 +145,8 @@ func (h *host) skipGenerations(last uint16) {
 // skipTerms raises the promises of a host's followers to a term, as a long series of failed campaigns would.
 func (h *host) skipTerms(term uint32) {
 	for level := range h.w.Top + 1 {
-		if r := h.kernel.Registers[control.SeatAt(level)]; r.State == control.RegisterMember && r.Promised.Slot() != r.Slot {
-			r.Promised = max(r.Promised, control.NewBallot(r.Promised.Generation(), term, r.Slot))
+		if r := h.kernel.Registers[rules.SeatAt(level)]; r.State == rules.RegisterMember && r.Promised.Slot() != r.Slot {
+			r.Promised = max(r.Promised, rules.NewBallot(r.Promised.Generation(), term, r.Slot))
 		}
 	}
 }

@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file contains the helpers that run a scenario until a condition holds, and check the result.
@@ -92,7 +93,7 @@ func (s scenario) expectNoDecision(intervals float64) {
 }
 
 // expectOneRemoval checks that one view removed exactly the given slots, in the given number of rounds.
-func (s scenario) expectOneRemoval(got []removal, rounds int, of ...control.Bitmap) {
+func (s scenario) expectOneRemoval(got []removal, rounds int, of ...rules.Bitmap) {
 	s.t.Helper()
 	if len(got) != 1 || got[0].rounds != rounds || got[0].gone != of[0] {
 		s.t.Fatalf("removals %+v, want one of %s in %d rounds", got, slots(of[0]), rounds)
@@ -119,7 +120,7 @@ func (s scenario) expectOtherIncarnation(h *host, removed uint64) {
 func (s scenario) expectNoMessages(d time.Duration) {
 	s.t.Helper()
 	sent := map[string]int{}
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for i := range out.Messages {
 			sent[h.name+": "+string(out.Messages[i].Message.Kind)]++
 		}
@@ -169,12 +170,12 @@ func (s scenario) awaitBalancedSeats() {
 // sentMessage is a message and its sender.
 type sentMessage struct {
 	by *host
-	control.Envelope
+	protocol.Envelope
 }
 
 // messagesDuring returns the messages that are sent while do runs.
 func (s scenario) messagesDuring(do func()) (all []sentMessage) {
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for _, e := range out.Messages {
 			all = append(all, sentMessage{h, e})
 		}
@@ -198,7 +199,7 @@ func (s scenario) expectInstanceWithin(most time.Duration, instance uint32) {
 
 // awaitFirstRoster advances time until the second and third founder have taken their slots, but know no view yet.
 func (s scenario) awaitFirstRoster() {
-	joining := func(h *host) bool { return h.kernel.Registers[control.SeatAt(s.Top)].State == control.RegisterJoining }
+	joining := func(h *host) bool { return h.kernel.Registers[rules.SeatAt(s.Top)].State == rules.RegisterJoining }
 	s.until(s.Now+time.Minute, func() bool { return joining(s.ranked[1]) && joining(s.ranked[2]) })
 }
 

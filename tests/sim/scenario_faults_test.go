@@ -5,13 +5,14 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file contains the helpers that inject faults and give commands.
 
 // command delivers an operator command to several hosts simultaneously.
-func command(o control.Order, hosts ...*host) {
+func command(o protocol.Order, hosts ...*host) {
 	for _, h := range hosts {
 		h.command(o, 0)
 	}
@@ -22,7 +23,7 @@ func (h *host) leaveUntilJoin() { h.tryLeave(false) }
 
 // stepCommand passes a command to the protocol although the daemon's API would refuse it. The API checks a snapshot
 // that may be outdated, and other drivers need not check at all, so the protocol must stay safe by itself.
-func (h *host) stepCommand(o control.Order) { h.deliverCommand(control.HostInput{Order: o}) }
+func (h *host) stepCommand(o protocol.Order) { h.deliverCommand(protocol.HostInput{Order: o}) }
 
 // powerCycle powers all the hosts off, and then on again.
 func powerCycle(hosts ...*host) {
@@ -37,14 +38,14 @@ func restartDaemons(hosts ...*host) {
 }
 
 // inject passes messages to the host's daemon, regardless of the state of the network.
-func (h *host) inject(messages ...*control.Message) {
+func (h *host) inject(messages ...*protocol.Message) {
 	h.daemon.inbox = append(h.daemon.inbox, messages...)
 	h.scheduleStep()
 }
 
 // dropReceived discards the messages of one kind that the host's daemon has yet to read.
-func (h *host) dropReceived(kind control.MessageKind) {
-	h.daemon.inbox = slices.DeleteFunc(h.daemon.inbox, func(m *control.Message) bool { return m.Kind == kind })
+func (h *host) dropReceived(kind protocol.MessageKind) {
+	h.daemon.inbox = slices.DeleteFunc(h.daemon.inbox, func(m *protocol.Message) bool { return m.Kind == kind })
 }
 
 // crash powers off the hosts simultaneously and waits for the epoch without them. It returns the number of intervals
@@ -91,17 +92,17 @@ func (s scenario) stallLinks(length time.Duration, hosts ...*host) {
 
 // transferRootTo sends the frame by which the root asks another seat to lead.
 func (h *host) transferRootTo(next *host) {
-	seat := h.kernel.Registers[control.SeatAt(1)]
-	h.w.net.send(h, next, control.Frame{
-		Kind: control.KindHandOver, Cluster: seat.Cluster, Instance: seat.Instance, Level: 1, Ballot: seat.Promised,
-		From: seat.Slot, To: next.kernel.Registers[control.SeatAt(1)].Slot,
+	seat := h.kernel.Registers[rules.SeatAt(1)]
+	h.w.net.send(h, next, rules.Frame{
+		Kind: rules.KindHandOver, Cluster: seat.Cluster, Instance: seat.Instance, Level: 1, Ballot: seat.Promised,
+		From: seat.Slot, To: next.kernel.Registers[rules.SeatAt(1)].Slot,
 	})
 }
 
 // askToLeadGroup sends the frame by which a group's leader asks another member to lead.
 func (h *host) askToLeadGroup(next *host) {
-	h.w.net.send(h, next, control.Frame{
-		Kind: control.KindHandOver, Cluster: h.reg.Cluster, Instance: h.reg.Instance, Group: h.group,
+	h.w.net.send(h, next, rules.Frame{
+		Kind: rules.KindHandOver, Cluster: h.reg.Cluster, Instance: h.reg.Instance, Group: h.group,
 		Ballot: h.reg.Promised, From: h.reg.Slot, To: next.reg.Slot,
 	})
 }
@@ -124,14 +125,14 @@ func (s scenario) rename(h *host, number int) {
 // powerOnAndRejoin powers the host on, and tells it to rejoin if it has left.
 func (h *host) powerOnAndRejoin() {
 	if h.powerOn(); h.leaving {
-		h.command(control.OrderJoin, 0)
+		h.command(protocol.OrderJoin, 0)
 	}
 }
 
 // restartTopLevel power-cycles the hosts outside the group that have a seat.
 func (s scenario) restartTopLevel(group []*host) {
 	for _, h := range s.except(group...) {
-		if h.kernel.Registers[control.SeatAt(1)].State != control.RegisterVacant && h != s.leaderOf(1, 0) {
+		if h.kernel.Registers[rules.SeatAt(1)].State != rules.RegisterVacant && h != s.leaderOf(1, 0) {
 			defer h.powerOn()
 			defer h.powerOff()
 		}
@@ -141,7 +142,7 @@ func (s scenario) restartTopLevel(group []*host) {
 // dropProposalsTo discards the requests for votes that wait for the hosts. It returns false, for use in a condition.
 func dropProposalsTo(hosts ...*host) bool {
 	for _, h := range hosts {
-		h.dropReceived(control.MessagePropose)
+		h.dropReceived(protocol.MessagePropose)
 	}
 	return false
 }
@@ -149,12 +150,12 @@ func dropProposalsTo(hosts ...*host) bool {
 // onProposal calls do once, as the leader hands its next proposal to its kernel.
 func (s scenario) onProposal(leader *host, do func()) {
 	done, before := false, s.afterStep
-	s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, in *protocol.HostInput, out *protocol.HostOutput) {
 		if before != nil {
 			before(h, in, out)
 		}
 		for _, c := range out.Commands {
-			if !done && h == leader && c.Level == 0 && c.Kind == control.CommandBeat && c.Seq > leader.reg.Committed.Seq {
+			if !done && h == leader && c.Level == 0 && c.Kind == rules.CommandBeat && c.Seq > leader.reg.Committed.Seq {
 				done = true
 				do()
 			}

@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file contains the histories of faults from which the scenarios of several guarantees start.
@@ -38,7 +39,7 @@ func startWithBoundFounder(t *testing.T) (scenario, []*host) {
 	powerCycle(n[:2]...)
 	dropProposals := func() bool {
 		for _, h := range n[3:] {
-			h.dropReceived(control.MessagePropose)
+			h.dropReceived(protocol.MessagePropose)
 		}
 		return false
 	}
@@ -77,7 +78,7 @@ func startWithLeftFounders(t *testing.T, leavers ...int) scenario {
 	o.Kernel, o.Disk = true, 20*time.Millisecond
 	s := startGroupWith(t, o)
 	for _, i := range leavers {
-		s.hosts[i].command(control.OrderLeave, 0)
+		s.hosts[i].command(protocol.OrderLeave, 0)
 		s.Run(3 * time.Second)
 	}
 	return s
@@ -94,7 +95,7 @@ func startWithPromisedSurvivor(t *testing.T) (s scenario, n []*host, seen uint64
 	powerCycle(n[:2]...)
 	voted := map[string]bool{}
 	s.until(s.Now+time.Minute, func() bool {
-		if i := slices.IndexFunc(n[0].daemon.inbox, func(m *control.Message) bool { return m.Kind == control.MessageVote }); i >= 0 {
+		if i := slices.IndexFunc(n[0].daemon.inbox, func(m *protocol.Message) bool { return m.Kind == protocol.MessageVote }); i >= 0 {
 			voted[n[0].daemon.inbox[i].From.Name] = true
 		}
 		return voted[n[3].name]
@@ -115,8 +116,8 @@ func startWithUnansweredSenders(t *testing.T) (scenario, []*host) {
 	s := startCluster(t, o)
 	root := s.root()
 	senders := []*host{s.ordinaryMemberOf((root.group + 1) % 3), s.ordinaryMemberOf((root.group + 2) % 3)}
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-		out.Messages = slices.DeleteFunc(out.Messages, func(e control.Envelope) bool {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+		out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool {
 			return h == root && slices.Contains(senders, s.hostOf(e.To))
 		})
 	}
@@ -138,11 +139,11 @@ func reassignSlot(t *testing.T, only string) (s scenario, old, newHolder *host) 
 		each(s.hosts[:n], (*host).powerOn)
 		s.expectAgreement("the started hosts agree", s.hosts[:n])
 	}
-	for names := len(s.hosts); names < control.Slots; names += len(temporary) {
+	for names := len(s.hosts); names < rules.Slots; names += len(temporary) {
 		s.replace(temporary, names)
 	}
 	for _, h := range temporary {
-		h.command(control.OrderLeave, 0)
+		h.command(protocol.OrderLeave, 0)
 	}
 	s.expectAgreement("the temporary members have left", s.hosts[:5])
 
@@ -150,7 +151,7 @@ func reassignSlot(t *testing.T, only string) (s scenario, old, newHolder *host) 
 	old.stopDaemon()
 	s.isolate(old.id, true)
 	s.expectAgreement("the old holder is removed", s.hosts[:4])
-	s.rename(newHolder, control.Slots+len(temporary))
+	s.rename(newHolder, rules.Slots+len(temporary))
 	s.expectAgreement("the new holder has joined", append(s.hosts[:4:4], newHolder))
 	if newHolder.reg.Slot != slot {
 		t.Fatalf("the new holder has slot %d, want %d", newHolder.reg.Slot, slot)
@@ -166,7 +167,7 @@ func reassignSlot(t *testing.T, only string) (s scenario, old, newHolder *host) 
 func (s scenario) replace(members []*host, from int) {
 	s.t.Helper()
 	for _, h := range members {
-		h.command(control.OrderLeave, 0)
+		h.command(protocol.OrderLeave, 0)
 	}
 	s.expectAgreement("the members have left", s.except(members...))
 	for i, h := range members {

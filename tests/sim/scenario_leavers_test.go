@@ -1,7 +1,7 @@
 package sim
 
 import (
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view"
 )
 
@@ -10,18 +10,18 @@ import (
 // leaverWatch records which leavers each daemon has output, and in which order relative to its views.
 type leaverWatch struct {
 	scenario
-	known map[*host]map[control.Leaver]bool
+	known map[*host]map[protocol.Leaver]bool
 	// late holds the leavers that a daemon learned only after a view that lacked them but contained their group.
-	late map[control.Leaver]*host
+	late map[protocol.Leaver]*host
 }
 
 // watchLeavers starts to watch the daemons' outputs. The hosts in expected are about to leave.
 func (s scenario) watchLeavers(expected ...*host) *leaverWatch {
-	w := &leaverWatch{s, map[*host]map[control.Leaver]bool{}, map[control.Leaver]*host{}}
+	w := &leaverWatch{s, map[*host]map[protocol.Leaver]bool{}, map[protocol.Leaver]*host{}}
 	leavers := leaversFor(expected...)
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		if w.known[h] == nil {
-			w.known[h] = map[control.Leaver]bool{}
+			w.known[h] = map[protocol.Leaver]bool{}
 		}
 		for _, leaver := range out.Left {
 			w.known[h][leaver] = true
@@ -35,20 +35,20 @@ func (s scenario) watchLeavers(expected ...*host) *leaverWatch {
 	return w
 }
 
-func lacksMember(v *view.ClusterView, leaver control.Leaver) bool {
+func lacksMember(v *view.ClusterView, leaver protocol.Leaver) bool {
 	g := v.Group(leaver.Group)
 	return g != nil && g.Member(leaver.Slot) == nil
 }
 
-func leaversFor(hosts ...*host) (leavers []control.Leaver) {
+func leaversFor(hosts ...*host) (leavers []protocol.Leaver) {
 	for _, h := range hosts {
-		leavers = append(leavers, control.Leaver{Group: h.group, Slot: h.reg.Slot, Incarnation: h.reg.Incarnation})
+		leavers = append(leavers, protocol.Leaver{Group: h.group, Slot: h.reg.Slot, Incarnation: h.reg.Incarnation})
 	}
 	return leavers
 }
 
 // expectKnown checks that each observer has learned exactly the given leavers, and none of them too late.
-func (w *leaverWatch) expectKnown(observers []*host, leavers []control.Leaver) {
+func (w *leaverWatch) expectKnown(observers []*host, leavers []protocol.Leaver) {
 	w.t.Helper()
 	for _, h := range observers {
 		for _, leaver := range leavers {

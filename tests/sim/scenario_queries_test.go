@@ -3,7 +3,8 @@ package sim
 import (
 	"slices"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // This file contains the helpers that select hosts and read their state.
@@ -44,7 +45,7 @@ func (s scenario) followerIn(group uint16) *host {
 func (s scenario) ordinaryMemberOf(group uint16) *host {
 	s.t.Helper()
 	for _, h := range s.hostsIn(group) {
-		if h.up && h.reg.State == control.RegisterMember && h != s.leaderOf(0, group) && !slices.Contains(s.voters(), h) {
+		if h.up && h.reg.State == rules.RegisterMember && h != s.leaderOf(0, group) && !slices.Contains(s.voters(), h) {
 			return h
 		}
 	}
@@ -79,7 +80,7 @@ func (s scenario) successor() *host {
 func (s scenario) voters() (l []*host) {
 	seats := s.voterSlots()
 	for _, h := range s.hosts {
-		if r := h.kernel.Registers[control.SeatAt(s.Top)]; r.State == control.RegisterMember && seats.Has(r.Slot) {
+		if r := h.kernel.Registers[rules.SeatAt(s.Top)]; r.State == rules.RegisterMember && seats.Has(r.Slot) {
 			l = append(l, h)
 		}
 	}
@@ -87,16 +88,16 @@ func (s scenario) voters() (l []*host) {
 }
 
 // voterSlots returns the slots of the voters at the top level, according to the root.
-func (s scenario) voterSlots() (seats control.Bitmap) {
+func (s scenario) voterSlots() (seats rules.Bitmap) {
 	if root := s.leaderOf(s.Top, 0); root != nil {
-		seats = control.Voters(s.Top, root.kernel.Registers[control.SeatAt(s.Top)].Committed.Members)
+		seats = rules.Voters(s.Top, root.kernel.Registers[rules.SeatAt(s.Top)].Committed.Members)
 	}
 	return seats
 }
 
 func (s scenario) seats() int { return s.voterSlots().Len() }
 
-func slotsOf(hosts ...*host) (b control.Bitmap) {
+func slotsOf(hosts ...*host) (b rules.Bitmap) {
 	for _, h := range hosts {
 		b.Set(h.reg.Slot)
 	}
@@ -110,13 +111,13 @@ func (s scenario) removals() func() []removal {
 }
 
 func (s scenario) topGeneration() uint16 {
-	return s.hosts[0].kernel.Registers[control.SeatAt(s.Top)].Promised.Generation()
+	return s.hosts[0].kernel.Registers[rules.SeatAt(s.Top)].Promised.Generation()
 }
 
 // vacant reports whether the registers of all the hosts are vacant.
 func (s scenario) vacant(hosts []*host) bool {
 	for _, h := range hosts {
-		if h.reg.State != control.RegisterVacant {
+		if h.reg.State != rules.RegisterVacant {
 			return false
 		}
 	}
@@ -138,7 +139,7 @@ func hasVotes(proposer *host, generation uint64, voters ...*host) func() bool {
 	return func() bool {
 		for _, m := range proposer.daemon.inbox {
 			voters = slices.DeleteFunc(voters, func(h *host) bool {
-				return m.Kind == control.MessageVote && m.Version == generation && m.From.Name == h.name
+				return m.Kind == protocol.MessageVote && m.Version == generation && m.From.Name == h.name
 			})
 		}
 		return len(voters) == 0
@@ -146,8 +147,8 @@ func hasVotes(proposer *host, generation uint64, voters ...*host) func() bool {
 }
 
 // hasEvent reports whether an output contains an event of the given kind.
-func hasEvent(out *control.HostOutput, kind control.EventKind) bool {
-	return slices.ContainsFunc(out.Events, func(e control.Event) bool { return e.Kind == kind })
+func hasEvent(out *protocol.HostOutput, kind protocol.EventKind) bool {
+	return slices.ContainsFunc(out.Events, func(e protocol.Event) bool { return e.Kind == kind })
 }
 
 // allShowSize reports whether all the hosts publish a view with the given number of members.

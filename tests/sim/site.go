@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
 	"rollcall/control/rules"
 )
 
@@ -139,7 +138,7 @@ func (w *World) readdress(hosts []*host, reuse bool) {
 		w.formerAddresses = append(w.formerAddresses, h.peer.RPC)
 		switch at := railAddress(0, len(w.hosts)+len(w.formerAddresses)); {
 		case !reuse:
-			h.peer.RPC, h.peer.Rails = at.String(), []control.Endpoint{{UDP: at, MAC: h.peer.Rails[0].MAC}}
+			h.peer.RPC, h.peer.Rails = at.String(), []rules.Endpoint{{UDP: at, MAC: h.peer.Rails[0].MAC}}
 		case i+1 < len(hosts):
 			h.peer.RPC, h.peer.Rails = hosts[i+1].peer.RPC, hosts[i+1].peer.Rails
 		default:
@@ -149,7 +148,7 @@ func (w *World) readdress(hosts []*host, reuse bool) {
 	}
 	for _, h := range w.hosts { // Frames go to whichever host has an address now.
 		for level := range w.Top + 1 {
-			if held := h.held[rules.SeatAt(level)]; len(held) > 0 && h.kernel.Registers[rules.SeatAt(level)].State != control.RegisterVacant {
+			if held := h.held[rules.SeatAt(level)]; len(held) > 0 && h.kernel.Registers[rules.SeatAt(level)].State != rules.RegisterVacant {
 				h.Route(level, held[0])
 			}
 		}

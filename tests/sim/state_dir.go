@@ -4,18 +4,20 @@ import (
 	"encoding/json"
 	"math/rand/v2"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
 )
 
 // stateDir holds the files from which a daemon takes protocol state at its start (see docs/reference/files.md).
 type stateDir struct {
-	disk         []byte                            // disk holds a founder's encoded record.
-	isCopy       bool                              // isCopy is set if the record's file was copied or restored.
-	lastFounders control.FounderList               // lastFounders is founders.json.
-	held         [control.Places][]*control.Roster // held is rosters.json.
-	departures   []control.Departure               // departures is departures.json, which only the same boot reads.
-	staysOut     bool                              // staysOut is set if left.json exists.
-	isInMemory   bool                              // isInMemory is set if the host has no disk.
+	disk         []byte                        // disk holds a founder's encoded record.
+	isCopy       bool                          // isCopy is set if the record's file was copied or restored.
+	lastFounders record.FounderList            // lastFounders is founders.json.
+	held         [rules.Places][]*rules.Roster // held is rosters.json.
+	departures   []protocol.Departure          // departures is departures.json, which only the same boot reads.
+	staysOut     bool                          // staysOut is set if left.json exists.
+	isInMemory   bool                          // isInMemory is set if the host has no disk.
 }
 
 // drawDisks chooses the hosts that have no disk. These are none, about half or all of the hosts that are not founders.
@@ -28,7 +30,7 @@ func (w *World) drawDisks() {
 }
 
 // record returns the founder's record from the disk.
-func (d *stateDir) record() (r control.InstanceRecord) {
+func (d *stateDir) record() (r record.InstanceRecord) {
 	if d.disk != nil {
 		_ = json.Unmarshal(d.disk, &r) // write stored valid JSON.
 	}

@@ -5,14 +5,15 @@ import (
 	"slices"
 	"strings"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
 var kindNames = [...]string{"?", "beat", "echo", "prepare", "promise", "probe", "answer", "handover"}
 
 // traceFrame traces the arrival of a frame of the given kind.
-func (w *World) traceFrame(to *host, fl *flight, arrivedAs control.Kind, reason control.Reason) {
+func (w *World) traceFrame(to *host, fl *flight, arrivedAs rules.Kind, reason rules.Reason) {
 	if w.trace == nil {
 		return
 	}
@@ -33,7 +34,7 @@ func (h *host) describe() string {
 }
 
 // status returns the daemon's status for its level 0 group.
-func (h *host) status() control.Status {
+func (h *host) status() protocol.Status {
 	return h.daemon.Status(h.Clock(), h.registers()).Group
 }
 
@@ -50,8 +51,8 @@ func (w *World) Describe() string {
 			s := h.status()
 			fmt.Fprintf(&b, "; %s, leader %q, awaiting %q", s.Role, s.Leader, s.Awaiting)
 		}
-		for p := control.Place(1); p < w.numRegisters() && h.daemon.state != daemonDead; p++ {
-			if r := h.kernel.Registers[p]; r.State != control.RegisterVacant {
+		for p := rules.Place(1); p < w.numRegisters() && h.daemon.state != daemonDead; p++ {
+			if r := h.kernel.Registers[p]; r.State != rules.RegisterVacant {
 				s := h.daemon.Status(h.Clock(), h.registers())
 				fmt.Fprintf(&b, "; place %d: slot %d, promised %v accepted %v/%d %s committed %d, %s, awaiting %q",
 					p, r.Slot, r.Promised, r.Accepted.Ballot, r.Accepted.Seq, slots(r.Accepted.New), r.Committed.Seq, s.At(p).Role, s.At(p).Awaiting)
@@ -65,7 +66,7 @@ func (w *World) Describe() string {
 	return b.String()
 }
 
-func slots(b control.Bitmap) string {
+func slots(b rules.Bitmap) string {
 	var s []string
 	for i := range b.All() {
 		s = append(s, fmt.Sprint(i))
@@ -81,7 +82,7 @@ func names(ms []view.Identity) string {
 	return "{" + strings.Join(s, " ") + "}"
 }
 
-func describeRoster(r *control.Roster) string {
+func describeRoster(r *rules.Roster) string {
 	var s []string
 	for i := range r.Seats {
 		s = append(s, fmt.Sprintf("%d:%s.%d", r.Seats[i].Slot, r.Seats[i].Name, r.Seats[i].Incarnation%1000))
@@ -89,7 +90,7 @@ func describeRoster(r *control.Roster) string {
 	return fmt.Sprintf("%x {%s}", r.Version(), strings.Join(s, " "))
 }
 
-func describeMessage(m *control.Message) string {
+func describeMessage(m *protocol.Message) string {
 	if f := m.Forward; f != nil {
 		return fmt.Sprintf("forward to %s: %s", f.To, describeMessage(m.Original()))
 	}
@@ -109,24 +110,24 @@ func describeMessage(m *control.Message) string {
 	return s
 }
 
-func describeCommand(c *control.Command) string {
+func describeCommand(c *rules.Command) string {
 	switch c.Kind {
-	case control.CommandVacate:
+	case rules.CommandVacate:
 		return fmt.Sprintf("vacate, now %x", c.Incarnation)
-	case control.CommandJoin:
+	case rules.CommandJoin:
 		return fmt.Sprintf("join instance %d slot %d", c.Instance, c.Slot)
-	case control.CommandHold:
+	case rules.CommandHold:
 		return fmt.Sprintf("hold %x", c.Rosters)
-	case control.CommandAsk:
+	case rules.CommandAsk:
 		return fmt.Sprintf("ask %v/%d preparing %d new %s old %s window %d", c.Ballot, c.Seq, c.Preparing, slots(c.New), slots(c.Old), c.WindowNS)
-	case control.CommandBeat:
+	case rules.CommandBeat:
 		return fmt.Sprintf("beat %v/%d committed %d new %s old %s now %d silent %s stale %s",
 			c.Ballot, c.Seq, c.Beats.Committed, slots(c.New), slots(c.Old), c.Now, slots(c.Silent), slots(c.Stale))
 	}
 	return fmt.Sprint(c.Kind)
 }
 
-func describeEvent(e *control.Event) string {
+func describeEvent(e *protocol.Event) string {
 	s := fmt.Sprintf("%s seq %d to %d by %v, %d rounds", e.Kind, e.From, e.To, e.Ballot, e.Rounds)
 	if len(e.Joined) > 0 {
 		s += fmt.Sprintf(", joined %v", e.Joined)

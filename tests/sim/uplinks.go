@@ -4,7 +4,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // drawUplinks returns the options of a short run with VMs, in which the uplink of a group fails, hosts lose power and
@@ -36,12 +37,12 @@ func drawUplinks(seed uint64) Options {
 // The effect lasts until the caller calls stop.
 func (w *World) overstateGeneration(group uint16) (stop func()) {
 	hook := w.afterStep
-	w.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+	w.afterStep = func(h *host, in *protocol.HostInput, out *protocol.HostOutput) {
 		for i := range out.Messages {
 			m := &out.Messages[i].Message
-			if h.group == group && m.Kind == control.MessageJoin && m.Level == 1 && !m.Seat && m.Standing != nil && m.Standing.Ballot.Term() != 0 {
+			if h.group == group && m.Kind == protocol.MessageJoin && m.Level == 1 && !m.Seat && m.Standing != nil && m.Standing.Ballot.Term() != 0 {
 				claim, b := *m.Standing, m.Standing.Ballot
-				claim.Ballot = control.NewBallot(max(b.Generation(), w.Age.Generation), b.Term(), b.Slot())
+				claim.Ballot = rules.NewBallot(max(b.Generation(), w.Age.Generation), b.Term(), b.Slot())
 				m.Standing = &claim
 			}
 		}

@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/tests/world"
 	"rollcall/tests/world/vms"
@@ -146,18 +147,18 @@ func TestInheritedTableOutranksAbandonedTable(t *testing.T) {
 	n, seq := s.hosts, s.ledger.head.seq
 	first := s.leader()
 	var second *host
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
-		proposes := slices.ContainsFunc(out.Commands, func(c control.Command) bool { return c.Kind == control.CommandBeat && c.Seq > seq })
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
+		proposes := slices.ContainsFunc(out.Commands, func(c rules.Command) bool { return c.Kind == rules.CommandBeat && c.Seq > seq })
 		switch {
 		case second != nil:
 		case h == first && proposes:
 			s.partition(first)
-		case h == first && hasEvent(out, control.EventDeposed): // It answers probes, so its successor does not remove it.
+		case h == first && hasEvent(out, protocol.EventDeposed): // It answers probes, so its successor does not remove it.
 			s.partition()
 			s.After(s.Latency, first.stopDaemon)
-		case slices.ContainsFunc(out.Commands, func(c control.Command) bool { return c.Preparing != 0 }):
+		case slices.ContainsFunc(out.Commands, func(c rules.Command) bool { return c.Preparing != 0 }):
 			s.partition(first)
-		case hasEvent(out, control.EventElected):
+		case hasEvent(out, protocol.EventElected):
 			second = h
 			s.partition(second, n[4]) // The next election needs the promise of the first leader.
 			s.isolate(second.id, true)
@@ -206,11 +207,11 @@ func TestRepeatedCommandWaitsForFounders(t *testing.T) {
 	each(n[:2], (*host).powerOn)
 	// The founder n01 gets no answers to its queries, and its disk becomes slow after it has voted.
 	loseAnswers := func() bool {
-		n[1].dropReceived(control.MessageState)
+		n[1].dropReceived(protocol.MessageState)
 		return false
 	}
 	confirmed := false
-	s.afterStep = func(h *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		if s.Disk = time.Millisecond; h == n[1] && len(h.record().Votes) > 0 {
 			s.Disk = 10 * time.Second
 		}
@@ -250,7 +251,7 @@ func abandonCommand(s scenario, submit func()) {
 // checker cannot do this, because it stops judging a virtual cluster once a command for it was refused.
 func expectCommandSurvives(s scenario, submit func(), want int) {
 	confirmed := false
-	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		confirmed = confirmed || len(out.Outcomes) > 0 && out.Outcomes[0].Why == ""
 	}
 	submit()
@@ -346,9 +347,9 @@ func TestRepeatedVMCommandUndoesNoLaterOne(t *testing.T) {
 func TestRememberedVMCommandIsDurable(t *testing.T) {
 	s, senders := startWithUnansweredSenders(t)
 	root, drop, replies := s.root(), s.afterStep, 0
-	s.afterStep = func(h *host, in *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(h *host, in *protocol.HostInput, out *protocol.HostOutput) {
 		for _, e := range out.Messages {
-			if h == root && e.Message.Kind == control.MessageOrdered {
+			if h == root && e.Message.Kind == protocol.MessageOrdered {
 				replies++
 			}
 		}

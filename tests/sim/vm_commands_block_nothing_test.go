@@ -7,7 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/tests/world/vms"
 )
@@ -141,7 +142,7 @@ func TestFailingJoinersStarveNoTable(t *testing.T) {
 			run := func(d time.Duration) {
 				s.until(s.Now+d, func() bool {
 					for _, h := range joiners {
-						h.dropReceived(control.MessageRoster)
+						h.dropReceived(protocol.MessageRoster)
 					}
 					return false
 				})
@@ -204,9 +205,9 @@ func TestRestartedRootRefusesNoValidCommand(t *testing.T) {
 	s.vmChecker.Create(s.hosts[0].machines, "vc", 6, "")
 	s.awaitVMs(6, s.hosts...)
 	s.Run(2 * time.Second)
-	s.afterStep = func(_ *host, _ *control.HostInput, out *control.HostOutput) {
+	s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for _, e := range out.Messages {
-			if e.Message.Kind == control.MessageOrdered && e.Message.Answer.Why != "" {
+			if e.Message.Kind == protocol.MessageOrdered && e.Message.Answer.Why != "" {
 				t.Fatal("the root refuses the command: ", e.Message.Answer.Why)
 			}
 		}
@@ -237,7 +238,7 @@ func TestFullVMTableBlocksNoJoin(t *testing.T) {
 
 // fillVMTable creates the empty virtual clusters f0x, f1x and so on, until the table has less than 8 bytes left.
 func (s scenario) fillVMTable(via *host) {
-	for i, left := 0, control.VirtualMax; left >= 8; i++ {
+	for i, left := 0, rules.VirtualMax; left >= 8; i++ {
 		spec := &virtual.Spec{Name: fmt.Sprintf("f%dx", i), Kernel: "/k", CPUs: 1, Memory: 1 << 30}
 		switch long := strings.Repeat("/a", 450); {
 		case left > 5000:
@@ -249,6 +250,6 @@ func (s scenario) fillVMTable(via *host) {
 		}
 		s.vmChecker.Order(via.machines, spec.Name, virtual.Order{Kind: virtual.OrderCreate, Spec: spec})
 		s.expect(spec.Name+" exists", func() bool { return via.machines.Table().Cluster(spec.Name) != nil })
-		left = control.VirtualMax - len(via.machines.Table().Encode())
+		left = rules.VirtualMax - len(via.machines.Table().Encode())
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/virtual"
 )
 
@@ -166,7 +166,7 @@ func TestDisposableVMWaitsForSlowHostAfterPowerFailure(t *testing.T) {
 	late := s.hosts[len(s.hosts)-1]
 	s.keepsVMsInPlace(func() {
 		s.restartWithout(late)
-		s.Run(control.ReturnTime(s.FoundWait) / 2)
+		s.Run(protocol.ReturnTime(s.FoundWait) / 2)
 		late.powerOn()
 	})
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/virtual"
 	"rollcall/tests/must"
 	"rollcall/tests/world/vms"
@@ -45,7 +45,7 @@ func withVMsUnderHeads(t *testing.T, test func(s scenario, lastRack []*host, goA
 			return func() { each(heads, (*host).powerOn) }
 		},
 		"reboot": func(s scenario, heads []*host) func() {
-			command(control.OrderLeave, heads...)
+			command(protocol.OrderLeave, heads...)
 			s.Run(15 * time.Second)
 			each(heads, (*host).powerOff)
 			return func() { each(heads, (*host).powerOn) }
@@ -109,7 +109,7 @@ func TestVMsLeaveRackThatDiedMeanwhile(t *testing.T) {
 		if !s.Until(time.Second, func() bool { return s.vmsRun(rest, len(rest)) }) {
 			s.t.Errorf("not exactly the VMs of the hosts that are back have resumed: %v, %v", s.placement(s.hosts[0]), s.failure)
 		}
-		if !s.Until(control.ReturnTime(s.FoundWait)+time.Second, func() bool { return s.vmsRun(rest, len(s.hosts)) }) {
+		if !s.Until(protocol.ReturnTime(s.FoundWait)+time.Second, func() bool { return s.vmsRun(rest, len(s.hosts)) }) {
 			s.t.Errorf("the VMs still wait for the dead rack: %v, %v", s.placement(s.hosts[0]), s.failure)
 		}
 	})
@@ -223,7 +223,7 @@ func TestVMsStayWithHostsThatLostTheirHead(t *testing.T) {
 	s.Run(time.Minute)
 	each(lastRack, (*host).powerOn)
 	s.agree(s.except(s.hosts[1:3]...), RecoveryTime)
-	if !s.Until(control.ReturnTime(s.FoundWait)+time.Second, func() bool { return s.vmsRun(lastRack, 4) }) {
+	if !s.Until(protocol.ReturnTime(s.FoundWait)+time.Second, func() bool { return s.vmsRun(lastRack, 4) }) {
 		t.Errorf("the VMs still wait for the dead rack: %v, %v", s.placement(head), s.failure)
 	}
 }
@@ -241,7 +241,7 @@ func TestLocalDiskAwaitsHostThatDiedMeanwhile(t *testing.T) {
 	powerCycle(head)
 	s.agree(s.except(late), RecoveryTime)
 	s.require("the instance continues", head.reg.Instance == instance)
-	if s.Until(control.ReturnTime(s.FoundWait)+3*testGrace, func() bool { return s.vmsRun(s.except(late), len(s.hosts)) }) {
+	if s.Until(protocol.ReturnTime(s.FoundWait)+3*testGrace, func() bool { return s.vmsRun(s.except(late), len(s.hosts)) }) {
 		t.Error("the VM has lost its disk before its host had time to boot")
 	}
 }

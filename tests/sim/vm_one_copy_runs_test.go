@@ -4,7 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/tests/world/vms"
 )
@@ -27,7 +28,7 @@ func TestVMsOfLeavingHostRestartElsewhere(t *testing.T) {
 	if len(leaver.machines.Running()) != 1 {
 		t.Fatalf("%s runs %d VMs, want 1", leaver.name, len(leaver.machines.Running()))
 	}
-	leaver.command(control.OrderLeave, 0)
+	leaver.command(protocol.OrderLeave, 0)
 	s.expect("the other hosts run all VMs", func() bool { return s.agreed(s.except(leaver)) && s.vmsRun(s.except(leaver), 5) })
 	s.Run(s.intervals(2)) // The table with new standby hosts may still be under way.
 	s.expectNoDecision(300)
@@ -47,13 +48,13 @@ func TestVMsOfLeavingHostWaitForItsLease(t *testing.T) {
 	s.expect("the host runs one VM", func() bool { return len(leaver.machines.Running()) == 1 })
 	leader := s.leaderOf(0, 1)
 	cut := false
-	s.afterStep = func(h *host, in *control.HostInput, _ *control.HostOutput) {
-		if h == leader && !cut && in.Message != nil && in.Message.Kind == control.MessageLeave {
+	s.afterStep = func(h *host, in *protocol.HostInput, _ *protocol.HostOutput) {
+		if h == leader && !cut && in.Message != nil && in.Message.Kind == protocol.MessageLeave {
 			cut = true
 			s.partition(leaver)
 		}
 	}
-	leaver.command(control.OrderLeave, 0)
+	leaver.command(protocol.OrderLeave, 0)
 	s.awaitVMs(9, s.except(leaver)...)
 	if !cut {
 		t.Error("invalid test setup: the host was never isolated")
@@ -151,7 +152,7 @@ func recoverWithVMs(t *testing.T, loss time.Duration) {
 	s.awaitVMs(9, s.hosts...)
 	left, lost := s.hostNamed("g0n0"), []*host{s.hostNamed("g1n0"), s.hostNamed("g2n0"), s.leaderOf(0, 0), s.leaderOf(0, 3)}
 	for _, h := range append(lost, left) {
-		if h.kernel.Registers[3].State != control.RegisterMember {
+		if h.kernel.Registers[3].State != rules.RegisterMember {
 			t.Fatalf("invalid test setup: %s has no seat", h.name)
 		}
 	}
@@ -163,7 +164,7 @@ func recoverWithVMs(t *testing.T, loss time.Duration) {
 	s.MessageLoss = 1
 	left.startDaemon()
 	s.Run(25 * time.Second)
-	left.command(control.OrderRecover, 0)
+	left.command(protocol.OrderRecover, 0)
 	s.Run(loss)
 	s.MessageLoss = 0
 	s.agree(s.except(lost...), 60*time.Second)

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/tests/world"
@@ -23,11 +23,11 @@ func (w *World) setUpVMs() {
 		h.machines = w.vmChecker.Add(&vms.Host{
 			ID: h.id, Name: h.name,
 			HasDaemon: func() bool { return h.up && h.daemon.state != daemonDead },
-			Submit: func(o control.VirtualOrder) {
+			Submit: func(o protocol.VirtualOrder) {
 				h.daemon.vmCommands = append(h.daemon.vmCommands, o)
 				h.scheduleStep()
 			},
-			Register: func() (*control.Register, control.Time) {
+			Register: func() (*rules.Register, rules.Time) {
 				if !h.up {
 					return nil, 0
 				}
@@ -94,12 +94,12 @@ func (l *ledger) checkGrace(k vms.Epoch, top *view.Group) {
 
 // knowsTable reports whether a host that is not gone holds the roster of a proposal. This is required if the roster
 // contains a table of virtual clusters, because the placement of VMs cannot be reconstructed without it.
-func (w *World) knowsTable(gone []bool, p *control.Proposal) bool {
+func (w *World) knowsTable(gone []bool, p *rules.Proposal) bool {
 	if r := w.ledger.rosters[p.Roster]; r == nil || len(r.Virtual) == 0 {
 		return true
 	}
 	for id, h := range w.hosts {
-		if !gone[id] && h.up && slices.ContainsFunc(h.held[0], func(r *control.Roster) bool { return r.Version() == p.Roster }) {
+		if !gone[id] && h.up && slices.ContainsFunc(h.held[0], func(r *rules.Roster) bool { return r.Version() == p.Roster }) {
 			return true
 		}
 	}

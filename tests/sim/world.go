@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/world"
 	"rollcall/tests/world/vms"
 )
@@ -26,15 +26,15 @@ type World struct {
 	ledger    ledger
 	reach     reach
 	vmChecker *vms.Checker
-	accused   map[resignedLeader]control.Bitmap
+	accused   map[resignedLeader]rules.Bitmap
 	byChance  []chanceRemoval
 	trace     func(line string)
 	seen      snapshot
 	// before holds the marks of the level that a kernel is currently serving, from before the change.
 	before     [2]mark
-	command    control.Command // command is the command that a kernel is currently applying.
-	waiting    []Injection     // waiting holds the injections that wait for their moments, in order.
-	safetyOver bool            // safetyOver is set when the safety phase has ended.
+	command    rules.Command // command is the command that a kernel is currently applying.
+	waiting    []Injection   // waiting holds the injections that wait for their moments, in order.
+	safetyOver bool          // safetyOver is set when the safety phase has ended.
 	// maxTransit is the longest time that a frame from the safety phase can stay in transit.
 	maxTransit time.Duration
 	failure    *Violation
@@ -87,7 +87,7 @@ func New(o Options, trace func(line string)) *World {
 	w := &World{Options: o, trace: trace, decoded: messageCache{}}
 	w.rng = rand.New(rand.NewPCG(o.Seed, 0x776f726c64))
 	for level := range w.Top + 1 {
-		w.seen.tallies[level] = new(control.Tally)
+		w.seen.tallies[level] = new(rules.Tally)
 	}
 	w.net.start(w)
 	w.ledger.start(w)

@@ -27,23 +27,23 @@ var pureStd = []string{
 var Layers = []Layer{
 	{Dir: "view", Std: pureStd},
 	{Dir: "view/publish", Ours: []string{"view", "view/hostlist"}, Modules: []string{"golang.org/x/sys"}},
-	{Dir: "control", Ours: []string{"view", "control/awaiting", "control/rules", "control/virtual", "control/internal"}, Std: pureStd},
+	{Dir: "control", Ours: []string{"view", "control"}, Std: pureStd},
 	protocolLayer("fixture"),
-	protocolLayer("record"),
-	protocolLayer("protocol", "record"),
-	protocolLayer("groupstate", "protocol"),
-	protocolLayer("member", "record", "protocol", "groupstate"),
-	protocolLayer("election", "protocol", "member"),
-	protocolLayer("quarantine", "protocol", "member"),
-	protocolLayer("join", "protocol", "member"),
-	protocolLayer("bootstrap", "record", "protocol", "member"),
-	protocolLayer("placement", "protocol", "member"),
-	protocolLayer("handover", "protocol", "member"),
-	protocolLayer("leader", "record", "protocol", "groupstate", "member", "election", "quarantine", "placement", "handover"),
-	protocolLayer("node", "record", "protocol", "groupstate", "member", "election", "quarantine", "join", "bootstrap",
+	protocolLayer("groupstate"),
+	protocolLayer("member", "groupstate"),
+	protocolLayer("election", "member"),
+	protocolLayer("quarantine", "member"),
+	protocolLayer("join", "member"),
+	protocolLayer("bootstrap", "member"),
+	protocolLayer("placement", "member"),
+	protocolLayer("handover", "member"),
+	protocolLayer("leader", "groupstate", "member", "election", "quarantine", "placement", "handover"),
+	protocolLayer("node", "groupstate", "member", "election", "quarantine", "join", "bootstrap",
 		"placement", "handover", "leader"),
-	protocolLayer("hierarchy", "record", "protocol", "groupstate", "member", "election", "join", "placement", "handover", "node"),
+	protocolLayer("hierarchy", "groupstate", "member", "election", "join", "placement", "handover", "node"),
 	{Dir: "control/awaiting", Std: pureStd},
+	{Dir: "control/record", Ours: []string{"view", "control/awaiting", "control/rules", "control/virtual"}, Std: pureStd},
+	{Dir: "control/protocol", Ours: []string{"view", "control/awaiting", "control/rules", "control/virtual", "control/record"}, Std: pureStd},
 	{Dir: "control/rules", Ours: []string{"view"}, Std: pureStd},
 	{Dir: "control/virtual", Ours: []string{"view/hostlist"}, Std: pureStd},
 	{Dir: "dataplane", Ours: []string{"control/rules", "dataplane"}, Modules: []string{"golang.org/x/sys"}},
@@ -204,7 +204,8 @@ func within(name, root string) bool { return name == root || strings.HasPrefix(n
 // protocolLayer returns the layer of a package below control/internal. Besides the public packages that the protocol
 // builds on, the package may import only the named siblings.
 func protocolLayer(name string, siblings ...string) Layer {
-	l := Layer{Dir: "control/internal/" + name, Ours: []string{"view", "control/awaiting", "control/rules", "control/virtual"}, Std: pureStd}
+	shared := []string{"view", "control/awaiting", "control/rules", "control/virtual", "control/record", "control/protocol"}
+	l := Layer{Dir: "control/internal/" + name, Ours: shared, Std: pureStd}
 	for _, sibling := range siblings {
 		l.Ours = append(l.Ours, "control/internal/"+sibling)
 	}

@@ -1,11 +1,6 @@
 package tidy
 
-import (
-	"go/ast"
-	"go/types"
-	"slices"
-	"strings"
-)
+import "slices"
 
 // core is the part that all other parts build on.
 const core = "membership"
@@ -20,8 +15,8 @@ var placementUsers = []string{
 	"control/internal/leader/admit.go", "control/internal/leader/leader.go",
 	"control/internal/member/rosters.go", "control/internal/member/state.go",
 	"control/internal/node/install.go", "control/internal/node/node.go",
-	"control/internal/protocol/config.go", "control/internal/protocol/message.go", "control/internal/protocol/step.go",
-	"control/internal/record/record.go", "control/internal/record/validate.go",
+	"control/protocol/config.go", "control/protocol/message.go", "control/protocol/step.go",
+	"control/record/record.go", "control/record/validate.go",
 }
 
 // vmHostDirs lists the directories of the code that runs VMs on a host.
@@ -37,46 +32,6 @@ var partDirs = map[string][]string{
 // assemblers lists the files and directories that put the parts together, and may therefore import all of them.
 var assemblers = []string{
 	"cmd/internal/daemon/parts.go", "cmd/internal/cli", "cmd/rollcall", "cmd/testbridge", "tests",
-	"dataplane/names.go", // It keeps the released names of the VM fence.
-}
-
-// fenceNames lists the released names through which package dataplane exposes the VM fence.
-var fenceNames = []string{"Fence", "Right", "Fenced", "CountFenced", "Freeze", "Thaw"}
-
-// CheckFenceNames requires that code which may not import the VM fence does not use it through package dataplane.
-func CheckFenceNames(t *Tree) []Finding {
-	var found []Finding
-	for _, f := range t.Files {
-		if f.Syntax == nil || f.Test() || partMayImport(f.Path, "dataplane/fence") {
-			continue
-		}
-		prefix := dataplanePrefix(f)
-		qualifiers := map[*ast.Ident]string{}
-		for node := range ast.Preorder(f.Syntax) {
-			switch n := node.(type) {
-			case *ast.SelectorExpr:
-				qualifiers[n.Sel] = types.ExprString(n.X) + "."
-			case *ast.Ident:
-				if qualifiers[n] == prefix && slices.Contains(fenceNames, n.Name) {
-					found = append(found, Finding{t.at(n.Pos()), partOf(f.Path) + " may not use the VM fence; see tests/tidy/parts.go"})
-				}
-			}
-		}
-	}
-	return found
-}
-
-// dataplanePrefix returns the text that precedes the names of package dataplane in a file.
-func dataplanePrefix(f *File) string {
-	if f.Dir() == "dataplane" {
-		return ""
-	}
-	for _, spec := range f.Syntax.Imports {
-		if spec.Name != nil && spec.Path.Value == `"`+Module+`/dataplane"` {
-			return strings.TrimLeft(spec.Name.Name+".", ".") // A dot import needs no prefix.
-		}
-	}
-	return "dataplane."
 }
 
 // partOf returns the part to which a file or directory belongs.

@@ -32,15 +32,3 @@ func TestDaemonsCannotLinkOtherPartsThroughTheCLI(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyVMsUseTheFenceThroughItsReleasedNames(t *testing.T) {
-	const text = "package x; var _, _ = (&dataplane.Fence{}).Hang, dataplane.Now"
-	expect(t, CheckFenceNames, "cmd/internal/daemon/api/x.go", text, "membership may not use the VM fence")
-	expect(t, CheckFenceNames, "cmd/internal/job/x.go", text, "jobs may not use the VM fence")
-	expect(t, CheckFenceNames, "cmd/internal/vm/vmd/x.go", text)
-
-	const finding = "membership may not use the VM fence"
-	expect(t, CheckFenceNames, "dataplane/x.go", "package dataplane; var _, _ = Freeze, other.Thaw", finding)
-	expect(t, CheckFenceNames, "cmd/internal/daemon/x.go", `package x; import dp "rollcall/dataplane"; var _ = dp.Freeze`, finding)
-	expect(t, CheckFenceNames, "cmd/internal/daemon/x.go", `package x; import . "rollcall/dataplane"; var _ = Freeze`, finding)
-}

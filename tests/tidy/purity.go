@@ -10,7 +10,9 @@ import (
 
 // pure lists the directories whose code must be free of side effects and depend only on its inputs, so that a simulated
 // run can be repeated exactly.
-var pure = append([]string{"view", "view/hostlist", "control", "control/rules", "control/virtual", "cmd/internal/health/degraded"}, protocolDirs()...)
+var pure = append([]string{
+	"view", "view/hostlist", "control", "control/rules", "control/record", "control/protocol", "control/virtual", "cmd/internal/health/degraded",
+}, protocolDirs()...)
 
 // impure lists the forbidden functions of packages that pure code may otherwise import.
 var impure = map[string][]string{

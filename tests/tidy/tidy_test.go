@@ -27,10 +27,9 @@ func expectNone(t *testing.T, found []Finding) {
 	}
 }
 
-func TestImports(t *testing.T)    { expectNone(t, CheckImports(tree(t))) }
-func TestLicense(t *testing.T)    { expectNone(t, CheckLicense(tree(t))) }
-func TestFenceNames(t *testing.T) { expectNone(t, CheckFenceNames(tree(t))) }
-func TestMapNames(t *testing.T)   { expectNone(t, CheckMapNames(tree(t))) }
+func TestImports(t *testing.T)  { expectNone(t, CheckImports(tree(t))) }
+func TestLicense(t *testing.T)  { expectNone(t, CheckLicense(tree(t))) }
+func TestMapNames(t *testing.T) { expectNone(t, CheckMapNames(tree(t))) }
 
 func TestPurity(t *testing.T) {
 	expectNone(t, CheckPurity(tree(t), exports(t, "./view/...", "./control/...")))

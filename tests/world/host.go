@@ -1,32 +1,37 @@
 package world
 
-import "rollcall/control"
+import (
+	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
+)
 
 // Host is a simulated host: its clock, its kernel, its network and the checkers that observe it. Driver and Beat
 // implement the behavior that is the same in every simulation on top of this interface.
 type Host interface {
-	Clock() control.Time
-	NewIncarnation(control.Place) uint64 // NewIncarnation returns an incarnation that has not been used before.
+	Clock() rules.Time
+	NewIncarnation(rules.Place) uint64 // NewIncarnation returns an incarnation that has not been used before.
 
 	// Kernel returns the kernel so that the caller can apply a command or frames to one level. The caller must then
 	// call Served, which lets the checkers inspect the changes to that level.
-	Kernel(level uint8) *control.Kernel
+	Kernel(level uint8) *rules.Kernel
 	Served(level uint8, commanded bool)
 	Wake() // Wake schedules a step of the daemon if the kernel has raised a wake-up.
 
 	// ObserveRequest records a request frame before any register receives it.
-	ObserveRequest(*control.Outgoing)
-	SendFrame(f control.Frame, to control.Bitmap) // SendFrame sends a copy of a request frame to each of the slots.
+	ObserveRequest(*rules.Outgoing)
+	SendFrame(f rules.Frame, to rules.Bitmap) // SendFrame sends a copy of a request frame to each of the slots.
 	// Beat sends a heartbeat with the package's Beat function and schedules the next one.
 	Beat(level uint8)
 
-	Write(*control.InstanceRecord)    // Write stores a founder's record on the host's disk.
-	KeepRosters(control.PlaceRosters) // KeepRosters stores rosters where a restarted daemon finds them.
+	Write(*record.InstanceRecord)      // Write stores a founder's record on the host's disk.
+	KeepRosters(protocol.PlaceRosters) // KeepRosters stores rosters where a restarted daemon finds them.
 	// Route directs frames for the slots of a level to the hosts that the roster lists.
-	Route(level uint8, r *control.Roster)
-	SendMessage(*control.Envelope)
+	Route(level uint8, r *rules.Roster)
+	SendMessage(*protocol.Envelope)
 	ProbeTCP(address string) // ProbeTCP sends a TCP probe to the address.
-	ObserveOutput(*control.HostOutput)
+	ObserveOutput(*protocol.HostOutput)
 }
 
 // Driver executes a daemon's output on a Host. Writes reach the disk immediately.
@@ -38,7 +43,7 @@ var _ control.Driver = Driver{}
 func (d Driver) Written() error { return nil }
 
 // Hold implements control.Driver.
-func (d Driver) Hold(held control.PlaceRosters) error {
+func (d Driver) Hold(held protocol.PlaceRosters) error {
 	d.KeepRosters(held)
 	if level, newest := held.Place.Level(), held.Rosters[0]; held.Place.Votes() {
 		d.Kernel(level).Name(level, newest)
@@ -49,8 +54,8 @@ func (d Driver) Hold(held control.PlaceRosters) error {
 }
 
 // Command implements control.Driver.
-func (d Driver) Command(c control.Command) error {
-	if c.Kind == control.CommandVacate {
+func (d Driver) Command(c rules.Command) error {
+	if c.Kind == rules.CommandVacate {
 		c.Incarnation = d.NewIncarnation(c.Place())
 	}
 	d.Kernel(c.Level).Apply(&c)
@@ -60,7 +65,7 @@ func (d Driver) Command(c control.Command) error {
 }
 
 // Send implements control.Driver. The host's own registers process a request before it is sent.
-func (d Driver) Send(asks []control.Outgoing) error {
+func (d Driver) Send(asks []rules.Outgoing) error {
 	for i := range asks {
 		o := &asks[i]
 		o.Frame.Sent = d.Clock()
@@ -74,7 +79,7 @@ func (d Driver) Send(asks []control.Outgoing) error {
 }
 
 // Message implements control.Driver.
-func (d Driver) Message(m control.Envelope) error {
+func (d Driver) Message(m protocol.Envelope) error {
 	d.SendMessage(&m)
 	return nil
 }
@@ -88,7 +93,7 @@ func (d Driver) Knock(addresses []string) error {
 }
 
 // Publish implements control.Driver.
-func (d Driver) Publish(out *control.HostOutput) error {
+func (d Driver) Publish(out *protocol.HostOutput) error {
 	d.ObserveOutput(out)
 	return nil
 }
@@ -112,7 +117,7 @@ func Beat(h Host, level uint8, retry bool) (sent bool) {
 	}
 	if sent && retry {
 		for _, frame := range k.Tallies[level].Retries(o.Frame) {
-			h.SendFrame(frame, control.Of(frame.Hop()))
+			h.SendFrame(frame, rules.Of(frame.Hop()))
 		}
 	}
 	h.Wake()
@@ -120,11 +125,11 @@ func Beat(h Host, level uint8, retry bool) (sent bool) {
 }
 
 // Routes maps each slot of each level to a host.
-type Routes[H any] [control.Levels]*[control.Slots]*H
+type Routes[H any] [rules.Levels]*[rules.Slots]*H
 
 // Name replaces the routes of a level with those of a roster.
-func (r *Routes[H]) Name(level uint8, of *control.Roster, host func(*control.Entry) *H) {
-	r[level] = new([control.Slots]*H)
+func (r *Routes[H]) Name(level uint8, of *rules.Roster, host func(*rules.Entry) *H) {
+	r[level] = new([rules.Slots]*H)
 	for i := range of.Seats {
 		r[level][of.Seats[i].Slot] = host(&of.Seats[i])
 	}
@@ -132,7 +137,7 @@ func (r *Routes[H]) Name(level uint8, of *control.Roster, host func(*control.Ent
 
 // To returns the host in a slot, or nil.
 func (r *Routes[H]) To(level uint8, slot uint16) *H {
-	if int(level) >= len(r) || r[level] == nil || slot >= control.Slots {
+	if int(level) >= len(r) || r[level] == nil || slot >= rules.Slots {
 		return nil
 	}
 	return r[level][slot]

@@ -4,7 +4,7 @@ import (
 	"math/bits"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // Never is later than any event.
@@ -21,7 +21,7 @@ type Event struct {
 	Arg   uint32
 	Host  uint32
 	Kind  uint8
-	Place control.Place
+	Place rules.Place
 }
 
 func (e *Event) before(o *Event) bool { return e.At < o.At || e.At == o.At && e.order < o.order }
@@ -140,12 +140,12 @@ type Clock struct {
 const ExactRate = 1_000_000
 
 // At returns the reading of the clock at true time t.
-func (c Clock) At(t time.Duration) control.Time {
-	return control.Time(c.Offset + scale(uint64(min(t, c.PausedAt)-c.PausedFor), c.Rate, ExactRate))
+func (c Clock) At(t time.Duration) rules.Time {
+	return rules.Time(c.Offset + scale(uint64(min(t, c.PausedAt)-c.PausedFor), c.Rate, ExactRate))
 }
 
 // When returns the first true time at which the clock reads at least t, assuming that it is not paused until then.
-func (c Clock) When(t control.Time) time.Duration {
+func (c Clock) When(t rules.Time) time.Duration {
 	c.PausedAt = Never
 	if uint64(t) <= c.Offset {
 		return 0

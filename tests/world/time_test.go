@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 
 	"pgregory.net/rapid"
 )
@@ -57,8 +57,8 @@ func TestClockWhenInvertsAt(t *testing.T) {
 		if first > at || c.At(first) != read || first > 0 && c.At(first-1) >= read {
 			t.Fatalf("the clock reads %d at %d, but When returns %d", read, at, first)
 		}
-		if c.When(control.MaxTime) != Never {
-			t.Fatalf("When(MaxTime) = %d, want Never", c.When(control.MaxTime))
+		if c.When(rules.MaxTime) != Never {
+			t.Fatalf("When(MaxTime) = %d, want Never", c.When(rules.MaxTime))
 		}
 	})
 }

@@ -7,7 +7,8 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/host/softirqd"
-	"rollcall/dataplane"
+	"rollcall/dataplane/kernel"
+	"rollcall/dataplane/socket"
 )
 
 func (a *app) detachCommand() *cobra.Command {
@@ -34,17 +35,17 @@ Use this command to detach Rollcall's XDP programs, because ip link cannot.`,
 				pins.dir = configuredPinDir()
 			}
 			if !all {
-				if err := dataplane.Detach(pins.dir, pins.cluster); err != nil {
+				if err := kernel.Detach(pins.dir, pins.cluster); err != nil {
 					return err
 				}
 				a.note("detached cluster %s", pins.cluster)
 				return a.restoreKsoftirqd(pins.dir)
 			}
-			done, err := dataplane.DetachAll(pins.dir)
+			done, err := kernel.DetachAll(pins.dir)
 			for _, cluster := range done {
 				a.note("detached cluster %s", cluster)
 			}
-			kept, failed := dataplane.Forget(config.Registers(a.socket))
+			kept, failed := socket.Forget(config.Registers(a.socket))
 			if kept {
 				a.note("deleted the daemon's state in %s", config.Registers(a.socket))
 			}
@@ -61,7 +62,7 @@ Use this command to detach Rollcall's XDP programs, because ip link cannot.`,
 
 // restoreKsoftirqd restores the original priority of the ksoftirqd threads, unless a cluster is still attached.
 func (a *app) restoreKsoftirqd(pinDir string) error {
-	if left, err := dataplane.Clusters(pinDir); err == nil && len(left) > 0 {
+	if left, err := kernel.Clusters(pinDir); err == nil && len(left) > 0 {
 		return nil
 	}
 	restored, err := softirqd.Restore(softirqd.Record)

@@ -25,8 +25,9 @@ import (
 	"rollcall/cmd/internal/host/ports"
 	"rollcall/cmd/internal/host/softirqd"
 	"rollcall/cmd/internal/packaging/version"
-	"rollcall/dataplane"
 	"rollcall/dataplane/kernel"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
 	"rollcall/view/publish"
 )
 
@@ -195,7 +196,7 @@ var capabilities = []capability{
 func checkCapabilities() []finding {
 	var found []finding
 	for _, c := range capabilities {
-		if !dataplane.Capable(c.number) {
+		if !kernel.Capable(c.number) {
 			found = append(found, finding{"capabilities", verdictNote, c.name + " is missing, so " + c.without,
 				"run rollcalld as root, or with AmbientCapabilities=" + c.name})
 		}
@@ -210,11 +211,11 @@ func checkCapabilities() []finding {
 func checkHost(c *config.Config) []finding {
 	var found []finding
 	remedy := "run: " + kernel.MountCommand(c.PinDir)
-	switch on, err := dataplane.OnBPFFS(c.PinDir); {
-	case c.Attach == dataplane.AttachSocket:
+	switch on, err := kernel.OnBPFFS(c.PinDir); {
+	case c.Attach == plane.AttachSocket:
 	case err != nil:
 		found = append(found, finding{"bpffs", verdictFail, err.Error(), ""})
-	case !on && c.Attach == dataplane.AttachAuto:
+	case !on && c.Attach == plane.AttachAuto:
 		found = append(found, finding{"bpffs", verdictNote, c.PinDir + " is not on a BPF file system: " + fallsBack, remedy})
 	case !on:
 		found = append(found, finding{"bpffs", verdictFail, c.PinDir + " is not on a BPF file system", remedy})
@@ -298,7 +299,7 @@ func checkPacer(s *publish.StatusDocument) []finding {
 	switch p := &s.Pacing; {
 	case s.Plane != "kernel":
 		return nil // The daemon's own finding already shows the data plane.
-	case p.Refused == dataplane.ByConfiguration:
+	case p.Refused == plane.ByConfiguration:
 		return []finding{{"pacer", verdictNote, describePacer(p), "set pacer = \"auto\" to let the kernel send heartbeats"}}
 	case p.Refused != "":
 		return []finding{{"pacer", verdictNote, describePacer(p), "if this node leads, a busy host can delay its heartbeats"}}
@@ -313,29 +314,29 @@ func checkKernel(c *config.Config) []finding {
 	if err := unix.Uname(&u); err != nil {
 		return []finding{{"kernel", verdictFail, "read the kernel's version: " + err.Error(), ""}}
 	}
-	attach := dataplane.AttachAuto
+	attach := plane.AttachAuto
 	if c != nil {
 		attach = c.Attach
 	}
-	took, err := dataplane.TryKernelFor(attach)
-	needed := attach != dataplane.AttachAuto && attach != dataplane.AttachSocket
-	if errors.Is(err, unix.EPERM) && !dataplane.Capable(unix.CAP_BPF) { // The refusal concerns this user, not the daemon.
+	took, err := kernel.TryFor(attach)
+	needed := attach != plane.AttachAuto && attach != plane.AttachSocket
+	if errors.Is(err, unix.EPERM) && !kernel.Capable(unix.CAP_BPF) { // The refusal concerns this user, not the daemon.
 		needed = false
 	}
 	found := judgeKernel(unix.ByteSliceToString(u.Release[:]), needed, took, err)
-	if err != nil && attach == dataplane.AttachAuto && dataplane.Capable(unix.CAP_BPF) {
+	if err != nil && attach == plane.AttachAuto && kernel.Capable(unix.CAP_BPF) {
 		found = append(found, finding{"kernel", verdictNote, fallsBack, ""})
 	}
-	if c != nil && (attach == dataplane.AttachSocket || dataplane.Capable(unix.CAP_BPF) || dataplane.Capable(unix.CAP_SYS_ADMIN)) {
-		found = append(found, checkFence(c, err == nil && attach != dataplane.AttachSocket)...)
+	if c != nil && (attach == plane.AttachSocket || kernel.Capable(unix.CAP_BPF) || kernel.Capable(unix.CAP_SYS_ADMIN)) {
+		found = append(found, checkFence(c, err == nil && attach != plane.AttachSocket)...)
 	}
-	if err == nil && attach != dataplane.AttachSocket && !dataplane.HasBPFTimers() {
+	if err == nil && attach != plane.AttachSocket && !kernel.HasTimers() {
 		found = append(found, finding{"kernel", verdictNote, watchesSilence, ""})
 	}
-	if unsafe := publish.CheckSharing(); unsafe != nil && err == nil && attach != dataplane.AttachSocket {
+	if unsafe := publish.CheckSharing(); unsafe != nil && err == nil && attach != plane.AttachSocket {
 		found = append(found, finding{"kernel", verdictNote, unsafe.Error(), ""})
 	}
-	if err := dataplane.TryPage(); err != nil {
+	if err := plane.TryPage(); err != nil {
 		found = append(found, finding{"kernel", verdictFail, err.Error(), "both data planes need memfd_create and /proc"})
 	}
 	return found
@@ -357,7 +358,7 @@ func judgeKernel(release string, needed bool, took time.Duration, err error) []f
 	if needed {
 		verdict = verdictFail
 	}
-	refused := (*dataplane.RefusedError)(nil)
+	refused := (*kernel.RefusedError)(nil)
 	if !errors.As(err, &refused) {
 		return []finding{{"kernel", verdict, err.Error(), ""}}
 	}
@@ -389,7 +390,7 @@ func checkUnits(dirs []string) []finding {
 
 // checkInterface checks a configured interface, and reports how attaching to it would affect it.
 func checkInterface(c *config.Config, name string) finding {
-	d, err := dataplane.InspectDevice(name)
+	d, err := kernel.InspectDevice(name)
 	if err != nil {
 		return finding{"interface", verdictFail, err.Error(), "correct interfaces in the configuration"}
 	}
@@ -404,17 +405,17 @@ func checkInterface(c *config.Config, name string) finding {
 		return finding{"interface", verdictFail, what + ", no carrier", "check its cable and switch port"}
 	case !d.Ethernet:
 		return checkWithoutEthernet(c, d, what)
-	case c.Attach == dataplane.AttachSocket:
+	case c.Attach == plane.AttachSocket:
 	case d.Door != "":
 		what += ", attached: " + d.Door
-	case c.Attach != dataplane.AttachAuto && c.Attach != dataplane.AttachTC && d.XDP != "":
+	case c.Attach != plane.AttachAuto && c.Attach != plane.AttachTC && d.XDP != "":
 		return finding{
 			"interface", verdictFail, what + ", its XDP hook is taken by " + d.XDP,
 			`set attach = "tc", which works next to it, or detach it with ` + d.XDPOff,
 		}
-	case c.Attach == dataplane.AttachNative && d.MTU > dataplane.NativeMTUMax && d.Fragile:
+	case c.Attach == plane.AttachNative && d.MTU > kernel.NativeMTUMax && d.Fragile:
 		return finding{"interface", verdictNote, what + `, at which many drivers refuse attach = "native"`, `set attach = "tc"`}
-	case c.Attach == dataplane.AttachNative && d.Fragile:
+	case c.Attach == plane.AttachNative && d.Fragile:
 		return finding{"interface", verdictNote, what + `, attach = "native" may interrupt all its traffic when the daemon first starts`,
 			`start the daemon before anything uses the network, or set attach = "tc"`}
 	case d.XDP != "":
@@ -494,11 +495,11 @@ func checkHeldKey(c *config.Config) []finding {
 	if err != nil {
 		return nil
 	}
-	held, err := dataplane.Inspect(c.PinDir, c.Cluster)
+	held, err := kernel.Inspect(c.PinDir, c.Cluster)
 	if err != nil {
 		return nil // Nothing is pinned, or this user may not read it.
 	}
-	if lacks := (*dataplane.KeySignsError)(nil); errors.As(held.Takes(frames), &lacks) {
+	if lacks := (*wire.KeySignsError)(nil); errors.As(held.Takes(frames), &lacks) {
 		return []finding{{"key", verdictFail, key.MissingSigningKeyError(c.KeyFile, lacks.ID).Error(), ""}}
 	}
 	return nil
@@ -506,14 +507,14 @@ func checkHeldKey(c *config.Config) []finding {
 
 // checkPorts checks that the daemon could listen on its configured addresses.
 func checkPorts(c *config.Config) []finding {
-	own, err := dataplane.LocalEndpoints(railOptions(c))
-	if missing := (*dataplane.MissingError)(nil); errors.As(err, &missing) {
+	own, err := plane.LocalEndpoints(railOptions(c))
+	if missing := (*plane.MissingError)(nil); errors.As(err, &missing) {
 		return []finding{{"address", verdictFail, missing.What, missing.Remedy}}
 	}
 	if err != nil {
 		return []finding{{"address", verdictFail, err.Error(), ""}}
 	}
-	rpc, first := c.RPC, dataplane.FirstEndpoint(own).UDP
+	rpc, first := c.RPC, plane.FirstEndpoint(own).UDP
 	if !rpc.Addr().IsValid() {
 		rpc = netip.AddrPortFrom(first.Addr(), rpc.Port())
 	}

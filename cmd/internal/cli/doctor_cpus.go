@@ -8,7 +8,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/host/cpuset"
 	"rollcall/cmd/internal/host/softirqd"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 )
 
 // checkCPUs reports which CPUs are reserved for jobs, and whether received heartbeats can interrupt them.
@@ -52,7 +52,7 @@ func judgeReceivers(name string, r cpuset.Receivers, reserved, own cpuset.Set) f
 // judgeLoad reports the ways in which a busy CPU can remove this node. checkKernel reports a fallback to the socket
 // data plane, and checkFabric reports the devices that need a thread.
 func judgeLoad(c *config.Config, risks []softirqd.Risk) (found []finding) {
-	if c.Attach == dataplane.AttachSocket {
+	if c.Attach == plane.AttachSocket {
 		found = append(found, finding{"load", verdictNote, "the daemon answers heartbeats, so a job at its priority or above can remove this node",
 			`keep real-time jobs below the key priority, or set attach = "auto" if the kernel loads the programs`})
 	}

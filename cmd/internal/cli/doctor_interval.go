@@ -12,7 +12,7 @@ import (
 	"rollcall/cmd/internal/host/cpuset"
 	"rollcall/cmd/internal/host/schedule"
 	"rollcall/control/rules"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 )
 
 // stallSpan is how long doctor measures the host's stalls.
@@ -35,7 +35,7 @@ func measureStalls(c *config.Config, span time.Duration) stalls {
 			_ = unix.SchedSetaffinity(0, (*unix.CPUSet)(&cpus)) // The inherited CPUs serve as well.
 		}
 		s := stalls{realtime: c.Priority != 0 && schedule.RoundRobin(c.Priority).ApplyToThread() == nil}
-		for end := dataplane.Now().Add(span); dataplane.Now().Before(end); {
+		for end := plane.Now().Add(span); plane.Now().Before(end); {
 			s.longest = max(s.longest, oversleep(config.IntervalMin))
 		}
 		result <- s
@@ -46,10 +46,10 @@ func measureStalls(c *config.Config, span time.Duration) stalls {
 // oversleep sleeps for d, and returns by how much that took longer. The system call is raw, because a wait for Go's
 // scheduler is no stall of the host.
 func oversleep(d time.Duration) time.Duration {
-	due := dataplane.Now().Add(d)
+	due := plane.Now().Add(d)
 	until := unix.NsecToTimespec(int64(due))
 	unix.RawSyscall6(unix.SYS_CLOCK_NANOSLEEP, unix.CLOCK_BOOTTIME, unix.TIMER_ABSTIME, uintptr(unsafe.Pointer(&until)), 0, 0, 0)
-	return dataplane.Now().Since(due) // The result is negative if a signal has ended the sleep.
+	return plane.Now().Since(due) // The result is negative if a signal has ended the sleep.
 }
 
 // toleratedStall returns the longest stall during which a view stays valid. A lease is two intervals old when the next

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/dataplane"
+	"rollcall/dataplane/kernel"
 	"rollcall/dataplane/plane"
 )
 
@@ -16,7 +16,7 @@ func checkRails(c *config.Config) (found []finding) {
 	bindings, _ := plane.BindRails(&opt) // It fails if no rail works or one is unsupported, and the loop reports both.
 	for i, name := range c.Devices() {
 		b, err := opt.Rails[i].Bind(opt.UsesUDP())
-		var missing *dataplane.MissingError
+		var missing *plane.MissingError
 		switch {
 		case bindings != nil && errors.As(bindings[i].Absence(), &missing):
 			found = append(found, finding{"interface", verdictNote, missing.What + ", so the node uses only its other rails", missing.Remedy})
@@ -28,7 +28,7 @@ func checkRails(c *config.Config) (found []finding) {
 			found = append(append(found, checkInterface(c, name)), checkStacking(c, &b.Link)...)
 		}
 	}
-	if _, err := dataplane.LocalEndpoints(opt); bindings != nil && err != nil { // Each rail works, but not together.
+	if _, err := plane.LocalEndpoints(opt); bindings != nil && err != nil { // Each rail works, but not together.
 		found = append(found, finding{"interface", verdictFail, err.Error(), ""})
 	}
 	return found
@@ -39,7 +39,7 @@ func checkStacking(c *config.Config, link *plane.Link) (found []finding) {
 	if err := link.CheckStacking(); err != nil {
 		found = append(found, finding{"interface", verdictFail, err.Error(), ""})
 	}
-	if err := link.CheckXDP(); err != nil && (c.Attach == dataplane.AttachNative || c.Attach == dataplane.AttachGeneric) {
+	if err := link.CheckXDP(); err != nil && (c.Attach == plane.AttachNative || c.Attach == plane.AttachGeneric) {
 		found = append(found, finding{"interface", verdictNote, err.Error(), ""})
 	}
 	return found
@@ -47,14 +47,14 @@ func checkStacking(c *config.Config, link *plane.Link) (found []finding) {
 
 // checkWithoutEthernet reports how frames are answered on an interface that has no Ethernet headers, such as IPoIB.
 // what describes the interface.
-func checkWithoutEthernet(c *config.Config, d *dataplane.Device, what string) finding {
+func checkWithoutEthernet(c *config.Config, d *kernel.Device, what string) finding {
 	what += ", no Ethernet headers"
 	switch {
-	case c.Transport != dataplane.TransportUDP:
+	case c.Transport != plane.TransportUDP:
 		return finding{"interface", verdictFail, what, `set transport = "udp"`}
-	case c.Attach == dataplane.AttachSocket:
+	case c.Attach == plane.AttachSocket:
 		return okFinding("interface", what+": the daemon answers, as configured")
-	case c.Attach != dataplane.AttachAuto && c.Attach != dataplane.AttachTC:
+	case c.Attach != plane.AttachAuto && c.Attach != plane.AttachTC:
 		return finding{"interface", verdictFail, what + ", which XDP needs", `set attach = "auto"`}
 	case d.Door != "":
 		what += ", attached: " + d.Door
@@ -64,9 +64,9 @@ func checkWithoutEthernet(c *config.Config, d *dataplane.Device, what string) fi
 
 // checkFabric warns if the node's rails weaken the guarantees of the kernel data plane.
 func checkFabric(c *config.Config) []finding {
-	var devices []*dataplane.Device
+	var devices []*kernel.Device
 	for _, name := range c.Devices() {
-		d, err := dataplane.InspectDevice(name)
+		d, err := kernel.InspectDevice(name)
 		if err != nil {
 			return nil // checkInterface reports it.
 		}
@@ -79,7 +79,7 @@ func checkFabric(c *config.Config) []finding {
 const safeTimeout = 500 * time.Millisecond
 
 // judgeFabric judges the devices of all rails. timeout is the configured interval times the number of rounds.
-func judgeFabric(devices []*dataplane.Device, timeout time.Duration) (found []finding) {
+func judgeFabric(devices []*kernel.Device, timeout time.Duration) (found []finding) {
 	onlyInfiniBand := len(devices) > 0
 	for _, d := range devices {
 		onlyInfiniBand = onlyInfiniBand && d.Layer.SubnetManager

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 )
 
 // checkMigrationPort checks the port on which rollcall-vmd accepts live migrations, if this host has one.
@@ -32,7 +32,7 @@ func rpcAddresses(c *config.Config) (addrs []netip.Addr) {
 	if c.RPC.Addr().IsValid() {
 		return []netip.Addr{c.RPC.Addr()}
 	}
-	rails, _ := dataplane.LocalEndpoints(railOptions(c))
+	rails, _ := plane.LocalEndpoints(railOptions(c))
 	for _, rail := range rails {
 		if rail.UDP.IsValid() {
 			addrs = append(addrs, rail.UDP.Addr())

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/dataplane"
 	"rollcall/dataplane/plane"
 )
 
@@ -24,8 +23,8 @@ const (
 )
 
 // railOptions returns the data plane options that say where and how this host sends frames.
-func railOptions(c *config.Config) dataplane.Options {
-	return dataplane.Options{
+func railOptions(c *config.Config) plane.Options {
+	return plane.Options{
 		Cluster: c.Cluster, Port: c.Port, EtherType: c.EtherType, DSCP: int(c.DSCP), Transport: c.Transport, Routed: len(c.Groups) > 1,
 		Rails: c.Rails(),
 	}
@@ -35,7 +34,7 @@ func railOptions(c *config.Config) dataplane.Options {
 // path of the daemon's API socket.
 func (a *app) checkNetwork(ctx context.Context, c *config.Config, socket string) (found []finding) {
 	opt := railOptions(c)
-	own, err := dataplane.LocalEndpoints(opt)
+	own, err := plane.LocalEndpoints(opt)
 	if err != nil {
 		return nil // other checks report a missing interface or address
 	}
@@ -54,7 +53,7 @@ func (a *app) checkNetwork(ctx context.Context, c *config.Config, socket string)
 			found = append(found, checkSiblings(name, r.address)...)
 		}
 	}
-	if opt.UsesUDP() && c.Attach != dataplane.AttachSocket { // A socket receives from all interfaces.
+	if opt.UsesUDP() && c.Attach != plane.AttachSocket { // A socket receives from all interfaces.
 		found = append(found, a.checkRoutes(ctx, c, rails, socket)...)
 	}
 	return slices.Concat(found, a.checkContacts(ctx, c, listens), a.checkRelayName(ctx, c, listens))
@@ -86,7 +85,7 @@ func (a *app) checkRelayName(ctx context.Context, c *config.Config, listens []ne
 
 // checkSiblings reports other interfaces in a rail's subnet that answer ARP requests for the rail's address.
 func checkSiblings(name string, address netip.Addr) []finding {
-	link, err := dataplane.FindLink(name)
+	link, err := plane.FindLink(name)
 	if err != nil {
 		return nil
 	}
@@ -189,5 +188,5 @@ func judgeContact(c *config.Config, host string, own bool, addresses []netip.Add
 // mayListenAt reports whether another node with this configuration could accept RPCs at an address.
 func mayListenAt(c *config.Config, address netip.Addr) bool {
 	return c.RPC.Addr().IsValid() ||
-		slices.ContainsFunc(c.Rails(), func(r dataplane.Rail) bool { return !r.Subnet().IsValid() || r.Subnet().Contains(address) })
+		slices.ContainsFunc(c.Rails(), func(r plane.Rail) bool { return !r.Subnet().IsValid() || r.Subnet().Contains(address) })
 }

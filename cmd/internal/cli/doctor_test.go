@@ -21,7 +21,8 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/health/hostcheck"
-	"rollcall/dataplane"
+	"rollcall/dataplane/kernel"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -100,7 +101,7 @@ func TestDoctor(t *testing.T) {
 			t.Errorf("%s: %+v", check, found[check])
 		}
 	}
-	f.paced = publish.Pacing{Pacer: dataplane.PacerThread, Refused: dataplane.ByConfiguration, CPU: -1}
+	f.paced = publish.Pacing{Pacer: plane.PacerThread, Refused: plane.ByConfiguration, CPU: -1}
 	_, found = inspect(t, f.socket, configuration(key, "lo"))
 	if found["pacer"].Verdict != verdictNote || !strings.Contains(found["pacer"].Remedy, "auto") {
 		t.Errorf("with the thread pacer: %+v", found["pacer"])
@@ -121,7 +122,7 @@ func TestDoctor(t *testing.T) {
 }
 
 func TestJudgeKernel(t *testing.T) {
-	refused := &dataplane.RefusedError{
+	refused := &kernel.RefusedError{
 		Reason: "the verifier of Linux 9.9 refuses program rc_tick: R3 max value is outside of the allowed memory range", Remedy: "run another",
 		Program: "rc_tick", Log: []string{"7: (79) r1 = *(u64 *)(r3 +0)", "R3 max value is outside of the allowed memory range"},
 	}
@@ -172,24 +173,24 @@ func TestDoctorInterface(t *testing.T) {
 	}
 	must.Do(t, netlink.LinkAdd(&netlink.Bridge{Name: "docker0"}))
 	for _, c := range []struct{ name, attach, transport, verdict, message string }{
-		{"foreign0", dataplane.AttachAuto, dataplane.TransportUDP, verdictOK, "the kernel answers"},
-		{"foreign0", dataplane.AttachSocket, dataplane.TransportUDP, verdictOK, "the daemon answers"},
-		{"foreign0", dataplane.AttachTC, dataplane.TransportUDP, verdictOK, "the kernel answers"},
-		{"foreign0", dataplane.AttachNative, dataplane.TransportUDP, verdictFail, `attach = "auto"`},
-		{"foreign0", dataplane.AttachAuto, dataplane.TransportEther, verdictFail, `transport = "udp"`},
-		{"nic0", dataplane.AttachAuto, dataplane.TransportUDP, verdictOK, ""},
-		{"nic0", dataplane.AttachNative, dataplane.TransportUDP, verdictNote, "interrupt all its traffic"},
-		{"jumbo0", dataplane.AttachNative, dataplane.TransportUDP, verdictNote, "MTU 9000, at which many drivers refuse"},
-		{"10.88.0.0/16", dataplane.AttachAuto, dataplane.TransportUDP, verdictOK, "jumbo0: tun"},
-		{"10.89.0.0/16", dataplane.AttachAuto, dataplane.TransportUDP, verdictFail, "no interface has an address in 10.89.0.0/16"},
-		{"docker0", dataplane.AttachAuto, dataplane.TransportUDP, verdictNote, "other hosts have a separate one"},
+		{"foreign0", plane.AttachAuto, plane.TransportUDP, verdictOK, "the kernel answers"},
+		{"foreign0", plane.AttachSocket, plane.TransportUDP, verdictOK, "the daemon answers"},
+		{"foreign0", plane.AttachTC, plane.TransportUDP, verdictOK, "the kernel answers"},
+		{"foreign0", plane.AttachNative, plane.TransportUDP, verdictFail, `attach = "auto"`},
+		{"foreign0", plane.AttachAuto, plane.TransportEther, verdictFail, `transport = "udp"`},
+		{"nic0", plane.AttachAuto, plane.TransportUDP, verdictOK, ""},
+		{"nic0", plane.AttachNative, plane.TransportUDP, verdictNote, "interrupt all its traffic"},
+		{"jumbo0", plane.AttachNative, plane.TransportUDP, verdictNote, "MTU 9000, at which many drivers refuse"},
+		{"10.88.0.0/16", plane.AttachAuto, plane.TransportUDP, verdictOK, "jumbo0: tun"},
+		{"10.89.0.0/16", plane.AttachAuto, plane.TransportUDP, verdictFail, "no interface has an address in 10.89.0.0/16"},
+		{"docker0", plane.AttachAuto, plane.TransportUDP, verdictNote, "other hosts have a separate one"},
 	} {
 		f := checkRails(&config.Config{Attach: c.attach, Transport: c.transport, Interfaces: []string{c.name}})[0]
 		if f.Verdict != c.verdict || !strings.Contains(f.What+f.Remedy, c.message) {
 			t.Errorf("%s, attach %s, transport %s: %+v", c.name, c.attach, c.transport, f)
 		}
 	}
-	twice := checkRails(&config.Config{Transport: dataplane.TransportUDP, Interfaces: []string{"jumbo0", "10.88.0.0/16"}})
+	twice := checkRails(&config.Config{Transport: plane.TransportUDP, Interfaces: []string{"jumbo0", "10.88.0.0/16"}})
 	if f := twice[len(twice)-1]; f.Verdict != verdictFail || !strings.Contains(f.What, "both select jumbo0") {
 		t.Errorf("two rails on one interface: %+v", twice)
 	}
@@ -282,7 +283,7 @@ func TestDoctorFindsHiddenUnits(t *testing.T) {
 
 func TestDoctorReportsVMHostThatCannotFence(t *testing.T) {
 	for hosts, want := range map[string]bool{"n1": false, "n1 n2": true, "n2 n3": false} {
-		c := &config.Config{Node: "n1", Attach: dataplane.AttachSocket, Virtual: config.Virtual{Hosts: strings.Fields(hosts)}}
+		c := &config.Config{Node: "n1", Attach: plane.AttachSocket, Virtual: config.Virtual{Hosts: strings.Fields(hosts)}}
 		if found := fmt.Sprint(checkKernel(c)); strings.Contains(found, "starts no VM") != want {
 			t.Errorf("with the hosts %s: %s", hosts, found)
 		}

@@ -16,7 +16,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/vm/hypervisor"
 	"rollcall/cmd/internal/vm/vmhost"
-	"rollcall/dataplane"
+	"rollcall/dataplane/kernel"
 )
 
 // checkVMHost checks that this host can run VMs. The daemon runs regardless, so no finding is a failure.
@@ -68,7 +68,7 @@ func checkBridge(name string) (none finding) {
 		return finding{"machines", verdictNote, "bridge " + name + " does not exist, so VMs cannot start here",
 			"run: ip link add " + name + " up type bridge, then add the interface of the VMs' network to it"}
 	}
-	device, err := dataplane.InspectDevice(name)
+	device, err := kernel.InspectDevice(name)
 	if err != nil {
 		return finding{"machines", verdictNote, err.Error(), ""}
 	}

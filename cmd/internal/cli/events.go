@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -75,7 +75,7 @@ func (f *eventsFlags) parse(c *cobra.Command) error {
 }
 
 func eventKinds() (all []string) {
-	for k := control.EventInstalled; k < control.EventKinds; k++ {
+	for k := protocol.EventInstalled; k < protocol.EventKinds; k++ {
 		all = append(all, k.String())
 	}
 	return append(all, publish.EventDegraded, publish.EventCleared)
@@ -179,7 +179,7 @@ func (a *app) eventRow(e *publish.EventDocument) []string {
 		number, e.At.Format(eventTime), e.Kind,
 		formatEpochs(e), "-", dash(e.Leader), describeChange(e), dash(e.Why),
 	}
-	if e.Level > 0 && e.Kind == control.EventRemoved.String() { // The node is still in the cluster's view.
+	if e.Level > 0 && e.Kind == protocol.EventRemoved.String() { // The node is still in the cluster's view.
 		row[7] = "top-level membership only: " + e.Why
 	}
 	if e.RoundsUsed > 0 {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -72,7 +72,7 @@ func TestWatchNodeset(t *testing.T) {
 }
 
 func TestEventsAcceptEveryKind(t *testing.T) {
-	for k := control.EventInstalled; k < control.EventKinds; k++ {
+	for k := protocol.EventInstalled; k < protocol.EventKinds; k++ {
 		if err := (&eventsFlags{kinds: []string{k.String()}}).parse(new(cobra.Command)); k.String() == "" || err != nil {
 			t.Errorf("kind %d, %q: %v", k, k, err)
 		}

@@ -13,7 +13,7 @@ import (
 	"sync"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/view/hostlist"
 )
 
@@ -53,7 +53,7 @@ func (realHost) subnets() (subnets []netip.Prefix, _ error) {
 }
 
 func (realHost) listensAt(c *config.Config) (addresses []netip.Addr, _ error) {
-	endpoints, err := dataplane.LocalEndpoints(railOptions(c))
+	endpoints, err := plane.LocalEndpoints(railOptions(c))
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func (a *app) chooseNetwork(ctx context.Context, s *newSite) error {
 		if host == s.head {
 			host = listens[0].String()
 		}
-		s.contacts = append(s.contacts, net.JoinHostPort(host, strconv.Itoa(dataplane.DefaultPort)))
+		s.contacts = append(s.contacts, net.JoinHostPort(host, strconv.Itoa(plane.DefaultPort)))
 	}
 	return nil
 }

@@ -13,8 +13,8 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/health/ping"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/view/publish"
 )
 
@@ -73,7 +73,7 @@ or MAC address for each rail, in the order of the configured interfaces.
 The exit code is 4 if a rail gets no reply. It is 1 if a rail loses more than --max-loss, or if
 a socket answers although the configuration does not say attach = "socket".`,
 		Example:           "  rollcall ping cn002\n  rollcall ping 10.1.0.2 10.2.0.2 --count 6000 -o json",
-		Args:              arguments(1, control.RailsMax),
+		Args:              arguments(1, rules.RailsMax),
 		ValidArgsFunction: positional(a.completeNode),
 		PreRunE:           a.noNodeset,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -137,21 +137,21 @@ func (a *app) ping(ctx context.Context, f pingFlags, socketGiven bool, peers []s
 	}
 	var failures []error
 	for _, r := range report.Rails {
-		failures = append(failures, r.judge(f.maxLoss, c.Attach == dataplane.AttachSocket))
+		failures = append(failures, r.judge(f.maxLoss, c.Attach == plane.AttachSocket))
 	}
 	return errors.Join(failures...)
 }
 
 func newPingRail(name string, path ping.Path, result *ping.Result) pingRail {
 	r := pingRail{
-		Interface: name, Peer: path.IP.String(), Transport: dataplane.TransportUDP, DaemonExited: result.DaemonExited,
+		Interface: name, Peer: path.IP.String(), Transport: plane.TransportUDP, DaemonExited: result.DaemonExited,
 		Sent: result.Sent, Received: len(result.RoundTrips),
 		MinNS: int64(result.Percentile(0)), MedianNS: int64(result.Percentile(50)),
 		P99NS: int64(result.Percentile(99)), MaxNS: int64(result.Percentile(100)),
 	}
 	r.LossPercent = 100 * float64(r.Sent-r.Received) / float64(max(r.Sent, 1))
 	if path.MAC != [6]byte{} {
-		r.Peer, r.Transport = net.HardwareAddr(path.MAC[:]).String(), dataplane.TransportEther
+		r.Peer, r.Transport = net.HardwareAddr(path.MAC[:]).String(), plane.TransportEther
 	}
 	if result.SendError != nil {
 		r.SendError = result.SendError.Error()

@@ -14,14 +14,13 @@ import (
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/health/ping"
 	"rollcall/cmd/internal/host/names"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
 	"rollcall/dataplane/plane"
 	"rollcall/view/publish"
 )
 
 // pingOptions returns the options with which this host's daemon sends frames, including each rail's address.
-func pingOptions(c *config.Config) (dataplane.Options, error) {
+func pingOptions(c *config.Config) (plane.Options, error) {
 	opt := railOptions(c)
 	ring, err := key.Load(c.KeyFile)
 	if err != nil {
@@ -30,7 +29,7 @@ func pingOptions(c *config.Config) (dataplane.Options, error) {
 	if opt.Keys, err = ring.FrameKeys(); err != nil {
 		return opt, fmt.Errorf("%s: %w", c.KeyFile, err)
 	}
-	own, err := dataplane.LocalEndpoints(opt)
+	own, err := plane.LocalEndpoints(opt)
 	if err != nil {
 		return opt, err
 	}
@@ -44,7 +43,7 @@ func pingOptions(c *config.Config) (dataplane.Options, error) {
 const noAddress = "00:00:00:00:00:00"
 
 // pingPaths turns the arguments of rollcall ping into one path for each rail that is tested.
-func (a *app) pingPaths(ctx context.Context, c *config.Config, opt *dataplane.Options, daemon *publish.Client, peers []string) ([]ping.Path, error) {
+func (a *app) pingPaths(ctx context.Context, c *config.Config, opt *plane.Options, daemon *publish.Client, peers []string) ([]ping.Path, error) {
 	if len(peers) > len(opt.Rails) {
 		return nil, fmt.Errorf("%d addresses were given, but this host has only the rails %s", len(peers), strings.Join(c.Interfaces, ", "))
 	}
@@ -54,11 +53,11 @@ func (a *app) pingPaths(ctx context.Context, c *config.Config, opt *dataplane.Op
 			peers = known[:min(len(known), len(opt.Rails))]
 		}
 	}
-	ether := c.Transport == dataplane.TransportEther && (inGroup || !opt.Routed)
+	ether := c.Transport == plane.TransportEther && (inGroup || !opt.Routed)
 	var paths []ping.Path
-	own, _ := dataplane.LocalEndpoints(*opt) // pingOptions has checked the rails.
+	own, _ := plane.LocalEndpoints(*opt) // pingOptions has checked the rails.
 	for rail, peer := range peers {
-		if len(own) > 1 && own[rail] == (control.Endpoint{}) || peer == noAddress {
+		if len(own) > 1 && own[rail] == (rules.Endpoint{}) || peer == noAddress {
 			a.note("not testing %s: one of the two hosts lacks that rail", c.Interfaces[rail])
 			continue
 		}
@@ -98,7 +97,7 @@ func rosterAddresses(ctx context.Context, daemon *publish.Client, node string) (
 
 // pingPath resolves a host name, IP address or MAC address on one rail. If ether is true, the path is for raw Ethernet
 // frames even if peer is no MAC address.
-func (a *app) pingPath(ctx context.Context, rail *dataplane.Rail, peer string, ether bool) (path ping.Path, err error) {
+func (a *app) pingPath(ctx context.Context, rail *plane.Rail, peer string, ether bool) (path ping.Path, err error) {
 	if mac, err := net.ParseMAC(peer); err == nil && len(mac) == len(path.MAC) {
 		if path.MAC = [6]byte(mac); mac[0]&1 != 0 || path.MAC == [6]byte{} {
 			return path, fmt.Errorf("%s is not the address of one host", peer)

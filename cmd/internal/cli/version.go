@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/packaging/version"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view/publish"
 )
 
@@ -31,7 +31,7 @@ func (a *app) versionCommand() *cobra.Command {
 			defer cancel()
 			v := versions{Command: publish.VersionDocument{
 				Version: version.String(), Go: runtime.Version(), Schema: publish.Schema,
-				Wire: [2]int{control.WireVersion, control.WireVersion},
+				Wire: [2]int{rules.WireVersion, rules.WireVersion},
 			}}
 			daemon, err := a.client().Version(ctx)
 			if err != nil && !errors.Is(err, publish.ErrUnreachable) {

@@ -13,8 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/kernel"
+	"rollcall/dataplane/plane"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -210,7 +211,7 @@ func (p *pins) find() error {
 	if p.cluster != "" {
 		return nil
 	}
-	clusters, err := dataplane.Clusters(p.dir)
+	clusters, err := kernel.Clusters(p.dir)
 	if err != nil {
 		return err
 	}
@@ -231,14 +232,14 @@ func configuredPinDir() string {
 			return c.PinDir
 		}
 	}
-	return dataplane.DefaultPinDir
+	return plane.DefaultPinDir
 }
 
 func (a *app) kernelView(p *pins, of *selection) error {
 	if err := p.find(); err != nil {
 		return err
 	}
-	k, err := dataplane.Inspect(p.dir, p.cluster)
+	k, err := kernel.Inspect(p.dir, p.cluster)
 	if err != nil {
 		return err
 	}
@@ -251,7 +252,7 @@ func (a *app) kernelView(p *pins, of *selection) error {
 }
 
 // kernelDocument builds a view document from the pinned maps. The warning is not empty if the result may be wrong.
-func kernelDocument(k *dataplane.Pinned) (d *publish.Document, warning string) {
+func kernelDocument(k *kernel.Pinned) (d *publish.Document, warning string) {
 	r := &k.Register
 	v := k.View()
 	var others []publish.Member
@@ -274,9 +275,9 @@ func kernelDocument(k *dataplane.Pinned) (d *publish.Document, warning string) {
 	return &doc, warning
 }
 
-func daemonAge(k *dataplane.Pinned) string {
+func daemonAge(k *kernel.Pinned) string {
 	ms := k.Register.AgentAgeMS(k.At)
-	if ms == control.NoAgent {
+	if ms == rules.NoAgent {
 		return "never"
 	}
 	return (time.Duration(ms) * time.Millisecond).String() + " ago"

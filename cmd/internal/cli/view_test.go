@@ -6,20 +6,20 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/kernel"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
 
 // pinnedGroup returns the pinned maps of a group of cn001 to cn003, from which cn003 was removed.
-func pinnedGroup() *dataplane.Pinned {
-	k := &dataplane.Pinned{Cluster: "tofu", At: 50 * control.Time(time.Second)}
+func pinnedGroup() *kernel.Pinned {
+	k := &kernel.Pinned{Cluster: "tofu", At: 50 * rules.Time(time.Second)}
 	r := &k.Register
-	r.State, r.Instance, r.Slot, r.BeatBallot = control.RegisterMember, 2, 1, control.NewBallot(0, 3, 0)
-	r.Committed = control.Commit{Ballot: r.BeatBallot, Seq: 9, Members: control.Of(0, 1)}
-	r.LeaseUntil, r.UpperUntil = k.At+control.Time(200*time.Millisecond), control.MaxTime
-	r.AgentAt = k.At - control.Time(7*time.Second)
+	r.State, r.Instance, r.Slot, r.BeatBallot = rules.RegisterMember, 2, 1, rules.NewBallot(0, 3, 0)
+	r.Committed = rules.Commit{Ballot: r.BeatBallot, Seq: 9, Members: rules.Of(0, 1)}
+	r.LeaseUntil, r.UpperUntil = k.At+rules.Time(200*time.Millisecond), rules.MaxTime
+	r.AgentAt = k.At - rules.Time(7*time.Second)
 	for slot, name := range []string{"cn001", "cn002", "cn003"} {
 		m := &k.Members[slot]
 		copy(m.Name[:], name)
@@ -56,7 +56,7 @@ func TestKernelDocumentReportsUntrustedMaps(t *testing.T) {
 	if d, _ := kernelDocument(k); d.Valid || d.LeaseMS != 0 {
 		t.Errorf("lease has ended, but valid %v, %d ms", d.Valid, d.LeaseMS)
 	}
-	empty := &dataplane.Pinned{Cluster: "tofu"}
+	empty := &kernel.Pinned{Cluster: "tofu"}
 	if d, _ := kernelDocument(empty); d.Instance != 0 || d.Valid || d.Cluster != "tofu" || daemonAge(empty) != "never" {
 		t.Errorf("empty maps: %+v", d)
 	}

@@ -10,7 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -86,13 +87,13 @@ func explain(n *publish.NodeDocument) *explanation {
 			if x.isRemoved() {
 				x.Recovery = e
 			}
-		case e.Kind == control.EventRailBack.String():
+		case e.Kind == protocol.EventRailBack.String():
 			if x.Incident != nil && x.Incident.Rail == e.Rail {
 				x.Recovery = e
 			}
-		case e.Kind == control.EventReadmitted.String():
-		case e.Kind == control.EventQuarantined.String() && n.State == view.Quarantined,
-			e.Kind == control.EventProbation.String() && n.State == view.Probation:
+		case e.Kind == protocol.EventReadmitted.String():
+		case e.Kind == protocol.EventQuarantined.String() && n.State == view.Quarantined,
+			e.Kind == protocol.EventProbation.String() && n.State == view.Probation:
 			x.Exclusion = e
 		// Later events about a removed node add nothing. They include the cluster's view that follows the group's.
 		case !x.isRemoved():
@@ -249,7 +250,7 @@ func describeDecision(e *publish.EventDocument) string {
 			view += " and " + took
 		}
 	}
-	if e.Ballot != control.Ballot(0).String() { // The ballot is unknown if other nodes decided the epoch.
+	if e.Ballot != rules.Ballot(0).String() { // The ballot is unknown if other nodes decided the epoch.
 		view += ", ballot " + e.Ballot
 	}
 	return view
@@ -259,9 +260,9 @@ func describeDecision(e *publish.EventDocument) string {
 func describeIncident(e *publish.EventDocument) string {
 	text := formatEventTime(e.At) + ": "
 	switch e.Kind {
-	case control.EventSuspect.String():
+	case protocol.EventSuspect.String():
 		return text + "it missed rounds"
-	case control.EventRailLost.String():
+	case protocol.EventRailLost.String():
 		return text + "it answered on other rails, but not on " + e.Rail
 	}
 	return text + strings.TrimSuffix(e.Kind+": "+e.Why, ": ")

@@ -12,8 +12,10 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/host/names"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -53,7 +55,7 @@ func (p *problems) checkIdentity(c *Config) {
 			return
 		}
 	}
-	if err := control.ValidName(c.Node); err != nil {
+	if err := rules.ValidName(c.Node); err != nil {
 		p.atKey("node", "%v", err)
 	}
 }
@@ -88,19 +90,19 @@ func (p *problems) checkDataPlane(c *Config) {
 	switch {
 	case len(c.Interfaces) == 0:
 		p.atKey("interfaces", `missing; name the network interface or the subnet for heartbeats, for example interfaces = ["eth0"]`)
-	case len(c.Interfaces) > control.RailsMax:
-		p.atKey("interfaces", "%d interfaces; at most %d are allowed", len(c.Interfaces), control.RailsMax)
+	case len(c.Interfaces) > rules.RailsMax:
+		p.atKey("interfaces", "%d interfaces; at most %d are allowed", len(c.Interfaces), rules.RailsMax)
 	case len(c.Addresses) > 0 && len(c.Addresses) != len(c.Interfaces):
 		p.atKey("address", "%d addresses for %d interfaces; give one for each, separated by commas, or none", len(c.Addresses), len(c.Interfaces))
 	}
 	p.checkInterfaces(c)
-	if c.Pacer == dataplane.PacerKernel && c.Attach == dataplane.AttachSocket {
-		p.atKey("pacer", "attach %q loads no BPF program, so the kernel cannot send heartbeats; set pacer to %q", c.Attach, dataplane.PacerAuto)
+	if c.Pacer == plane.PacerKernel && c.Attach == plane.AttachSocket {
+		p.atKey("pacer", "attach %q loads no BPF program, so the kernel cannot send heartbeats; set pacer to %q", c.Attach, plane.PacerAuto)
 	}
 	switch c.EtherType {
 	case 0x0800, 0x0806, 0x86dd, 0x8100, 0x88a8:
 		p.atKey("ethertype", "%#04x is used by IP, ARP or VLANs; the default %#04x is reserved for local use",
-			c.EtherType, dataplane.DefaultEtherType)
+			c.EtherType, plane.DefaultEtherType)
 	}
 }
 
@@ -134,7 +136,7 @@ func (p *problems) checkInventory(c *Config) map[string]int {
 			}
 		}
 		if g.Name != "" {
-			if err := control.ValidName(g.Name); err != nil {
+			if err := rules.ValidName(g.Name); err != nil {
 				p.inGroup(i, "name", "bad name %.80q; use only letters, digits, '-', '.' and '_'", g.Name)
 			}
 		}
@@ -216,9 +218,9 @@ func (p *problems) checkFounders(c *Config, inventory map[string]int) {
 		return
 	}
 	c.Founders = p.expandKnownNodes("founders", c.founders)
-	most, why := control.FoundersMax, "three or five are enough"
+	most, why := record.FoundersMax, "three or five are enough"
 	if len(c.Groups) > 1 {
-		most, why = control.SeatsWanted, "each founder takes one of the seats at the top level"
+		most, why = protocol.SeatsWanted, "each founder takes one of the seats at the top level"
 	}
 	if len(c.Founders) > most {
 		p.atKey("founders", "%d nodes, but at most %d are allowed; %s", len(c.Founders), most, why)
@@ -369,8 +371,8 @@ func splitHostPort(s string) (host string, port uint16, err error) {
 		n, err = strconv.ParseUint(digits, 10, 16)
 		port = uint16(n)
 	}
-	if err != nil || port == 0 || len(s) > control.RPCMax {
-		return "", 0, fmt.Errorf("bad address %.80q; write HOST:PORT, for example cn001:%d", s, dataplane.DefaultPort)
+	if err != nil || port == 0 || len(s) > rules.RPCMax {
+		return "", 0, fmt.Errorf("bad address %.80q; write HOST:PORT, for example cn001:%d", s, plane.DefaultPort)
 	}
 	return host, port, nil
 }
@@ -385,7 +387,7 @@ func expand(list string) ([]string, error) {
 		return nil, errors.New("the list contains no node")
 	}
 	for _, name := range names {
-		if err := control.ValidName(name); err != nil {
+		if err := rules.ValidName(name); err != nil {
 			return nil, err
 		}
 	}

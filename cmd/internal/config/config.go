@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/host/cpuset"
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // DefaultPath is the configuration file that is used unless --config names another.
@@ -40,8 +40,8 @@ const (
 	// LineMax is the maximum length of a line in bytes. It exists because the TOML decoder is extremely slow on a
 	// dotted key with 100,000 parts.
 	LineMax       = 8 << 10
-	GroupsMax     = control.PerBranch
-	GroupNodesMax = control.Slots
+	GroupsMax     = rules.PerBranch
+	GroupNodesMax = rules.Slots
 	// IntervalMin is the shortest heartbeat interval.
 	IntervalMin = 200 * time.Microsecond
 )
@@ -66,7 +66,7 @@ type Config struct {
 	File        string // File is the path from which the configuration was read.
 	Cluster     string
 	Node        string
-	Interfaces  []string // Interfaces holds a name or a subnet for each rail, at most control.RailsMax. See Devices.
+	Interfaces  []string // Interfaces holds a name or a subnet for each rail, at most rules.RailsMax. See Devices.
 	Profile     string   // Profile is safe, fast or extreme, or custom if interval or rounds is set.
 	Interval    time.Duration
 	Rounds      int

@@ -14,7 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/tests/must"
 )
@@ -337,7 +337,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		if g := c.OwnGroup(); g == nil || len(g.Nodes) > GroupNodesMax || c.Interval < time.Millisecond || c.Rounds < 2 || c.Rounds > 32 ||
-			len(c.Founders) == 0 || len(c.Contacts) == 0 || c.RPC.Port() == 0 || len(c.Interfaces) == 0 || len(c.Interfaces) > control.RailsMax {
+			len(c.Founders) == 0 || len(c.Contacts) == 0 || c.RPC.Port() == 0 || len(c.Interfaces) == 0 || len(c.Interfaces) > rules.RailsMax {
 			t.Errorf("accepted an invalid configuration: %+v", c)
 		}
 	})

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 )
 
 // checkInterfaces validates the entries of interfaces, each of which is a name or a subnet. It rewrites subnets in
@@ -50,8 +50,8 @@ func (p *problems) checkSubnet(c *Config, rail int, subnet netip.Prefix, earlier
 }
 
 // Rails returns the configured rails, each with its configured address if there is one.
-func (c *Config) Rails() []dataplane.Rail {
-	rails := make([]dataplane.Rail, len(c.Interfaces))
+func (c *Config) Rails() []plane.Rail {
+	rails := make([]plane.Rail, len(c.Interfaces))
 	for i, entry := range c.Interfaces {
 		if rails[i].Interface = entry; i < len(c.Addresses) {
 			rails[i].Address = c.Addresses[i]
@@ -65,7 +65,7 @@ func (c *Config) Rails() []dataplane.Rail {
 func (c *Config) Devices() []string { return Devices(c.Rails()) }
 
 // Devices is like Config.Devices for the given rails.
-func Devices(rails []dataplane.Rail) (names []string) {
+func Devices(rails []plane.Rail) (names []string) {
 	for _, r := range rails {
 		if r.Subnet().IsValid() {
 			if link, err := r.FindLink(); err == nil {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -131,8 +131,8 @@ var Keys = []Key{{
 	Name:  "attach",
 	Usage: "`MODE` of answering heartbeats: auto, native, tc, generic or socket",
 	field: choiceField(func(c *Config) *string { return &c.Attach },
-		dataplane.AttachAuto, dataplane.AttachNative, dataplane.AttachTC, dataplane.AttachGeneric, dataplane.AttachSocket),
-	initial: dataplane.AttachAuto,
+		plane.AttachAuto, plane.AttachNative, plane.AttachTC, plane.AttachGeneric, plane.AttachSocket),
+	initial: plane.AttachAuto,
 	doc: KeyDoc{Text: `Where heartbeats are answered. The mode auto
 		uses TC (native XDP only on veth devices), and falls back to a socket with a warning. The mode native uses XDP in the
 		driver, which is fastest, but many drivers interrupt all traffic when the program is first attached. The mode tc
@@ -142,8 +142,8 @@ var Keys = []Key{{
 	Name:  "pacer",
 	Usage: "`MODE` of sending a leader's heartbeats: auto, kernel or thread",
 	field: choiceField(func(c *Config) *string { return &c.Pacer },
-		dataplane.PacerAuto, dataplane.PacerKernel, dataplane.PacerThread),
-	initial: dataplane.PacerAuto,
+		plane.PacerAuto, plane.PacerKernel, plane.PacerThread),
+	initial: plane.PacerAuto,
 	doc: KeyDoc{Text: `Which component sends the heartbeats while this node leads.
 		The kernel sends them on time even if all CPUs are busy, whereas a thread of the daemon can be late. The mode auto
 		uses the kernel if it can. The mode kernel cannot be combined with attach = "socket".`},
@@ -151,8 +151,8 @@ var Keys = []Key{{
 	Name:  "transport",
 	Usage: "`PROTOCOL` that carries frames: udp or ether",
 	field: choiceField(func(c *Config) *string { return &c.Transport },
-		dataplane.TransportUDP, dataplane.TransportEther),
-	initial: dataplane.TransportUDP,
+		plane.TransportUDP, plane.TransportEther),
+	initial: plane.TransportUDP,
 	doc: KeyDoc{Text: `The protocol that carries heartbeats within a group. UDP crosses
 		routers and works on InfiniBand. Raw Ethernet frames need no IP address, but they reach only one switched network,
 		carry no DSCP and need CAP_NET_RAW. Heartbeats between groups always use UDP. Nodes with different transports
@@ -216,7 +216,7 @@ var Keys = []Key{{
 	Name:    "rpc",
 	Usage:   "`[ADDRESS]:PORT` for RPCs between daemons; without an address, listen on each rail",
 	field:   stringField(func(c *Config) *string { return &c.rpc }),
-	initial: fmt.Sprintf(":%d", dataplane.DefaultPort),
+	initial: fmt.Sprintf(":%d", plane.DefaultPort),
 	doc: KeyDoc{Type: "[ADDRESS]:PORT", Text: `The TCP address for RPCs between daemons. Without an address, the daemon listens
 		on every rail, so RPCs survive the loss of one. An address is specific to one node and does not belong in a shared
 		file. The port must be open between all nodes.`},
@@ -247,7 +247,7 @@ var Keys = []Key{{
 	Name:    "pin_dir",
 	Usage:   "`DIRECTORY` on a BPF file system for pinned programs and maps",
 	field:   pathField(func(c *Config) *string { return &c.PinDir }),
-	initial: dataplane.DefaultPinDir,
+	initial: plane.DefaultPinDir,
 	doc: KeyDoc{Text: `The directory in which the daemon pins its BPF programs and maps, so that the
 		kernel keeps answering while the daemon restarts. It must be on a BPF file system.`},
 }, {
@@ -384,7 +384,7 @@ var Keys = []Key{{
 	Name:    "ethertype",
 	Usage:   "`ETHERTYPE` of frames with transport ether",
 	field:   etherTypeField(),
-	initial: dataplane.DefaultEtherType,
+	initial: plane.DefaultEtherType,
 	doc: KeyDoc{Limits: "0x600 to 0xffff, except the types of IP, ARP and VLANs", Text: `The EtherType of frames with
 		transport = "ether". The default is reserved for local use, so change it only if another program uses it. Restart
 		all daemons together after a change.`},
@@ -392,14 +392,14 @@ var Keys = []Key{{
 	Name:    "port",
 	Usage:   "UDP `PORT` of frames with transport udp",
 	field:   integerField(func(c *Config) *uint16 { return &c.Port }, 1, 65535),
-	initial: dataplane.DefaultPort,
+	initial: plane.DefaultPort,
 	doc: KeyDoc{Text: `The UDP port of frames. It must be open between all nodes. Open a new port in your firewalls before you
 		change this key.`},
 }, {
 	Name:    "dscp",
 	Usage:   "`DSCP` of frames with transport udp",
 	field:   integerField(func(c *Config) *uint8 { return &c.DSCP }, 0, 63),
-	initial: dataplane.DefaultDSCP,
+	initial: plane.DefaultDSCP,
 	doc: KeyDoc{Text: `The DSCP of UDP frames, by which switches choose their traffic class. The default is CS6, the class for
 		network control. Choose a class that priority flow control never pauses, because a pause also delays heartbeats. It
 		has no effect on IPoIB or on raw Ethernet frames.`},
@@ -460,7 +460,7 @@ var groupKeys = []key[Group]{{
 }, {
 	Name: "transport",
 	field: choiceField(func(g *Group) *string { return &g.Transport },
-		dataplane.TransportUDP, dataplane.TransportEther),
+		plane.TransportUDP, plane.TransportEther),
 	doc: KeyDoc{Default: "the top-level `transport`", Text: `The transport within this group,
 		if it differs from the rest of the cluster.`},
 }}

@@ -3,7 +3,8 @@ package config
 import (
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 const (
@@ -22,7 +23,7 @@ func GroupNodesMaxAt(interval time.Duration) int {
 	if interval < IntervalMin || interval >= 5*time.Millisecond { // An invalid interval has its own error.
 		return GroupNodesMax
 	}
-	return int(min(interval, time.Millisecond) / (frameTime * control.RailsMax))
+	return int(min(interval, time.Millisecond) / (frameTime * rules.RailsMax))
 }
 
 // FramesPerRound returns the number of heartbeat frames that the busiest node sends in each interval, on all rails. In
@@ -40,7 +41,7 @@ func (c *Config) upperFramesPerRound() int {
 	if len(c.Groups) < 2 {
 		return 0
 	}
-	return (len(c.Groups) + control.SeatsWanted) * len(c.Interfaces)
+	return (len(c.Groups) + protocol.SeatsWanted) * len(c.Interfaces)
 }
 
 // checkRootLoad refuses an interval in which the root cannot send the heartbeats of one round.

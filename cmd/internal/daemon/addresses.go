@@ -17,7 +17,8 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/dataplane/plane"
 )
 
@@ -28,15 +29,15 @@ type addressTracker struct {
 	cfg        *config.Config
 	log        zerolog.Logger
 	loop       *loop
-	host       interface{ Move(control.Peer) }
+	host       interface{ Move(rules.Peer) }
 	listeners  *rpcListeners
 	sender     *rpc.Sender
 	warning    *snapshot.Notice
 	leave      *leaveState
-	known      control.Peer // known is this node as its peers know it, or will know it when it joins.
-	rpcChanged bool         // rpcChanged is set if peers know an RPC address that is no longer configured.
-	absent     int          // absent is the number of rails that were absent when the listeners were last updated.
-	rejoinAt   time.Time    // rejoinAt is when the node rejoins to announce a rail that has appeared, or zero.
+	known      rules.Peer // known is this node as its peers know it, or will know it when it joins.
+	rpcChanged bool       // rpcChanged is set if peers know an RPC address that is no longer configured.
+	absent     int        // absent is the number of rails that were absent when the listeners were last updated.
+	rejoinAt   time.Time  // rejoinAt is when the node rejoins to announce a rail that has appeared, or zero.
 
 	legs []plane.Leg // legs holds the rails' legs when the listeners were last updated.
 }
@@ -60,9 +61,9 @@ func newAddressTracker(d *daemon, host *control.Host, listeners *rpcListeners) *
 }
 
 // check compares the data plane's current addresses with the ones that peers know. The loop calls it before a step.
-func (t *addressTracker) check(description *dataplane.Description) error {
+func (t *addressTracker) check(description *plane.Description) error {
 	own := t.known
-	own.Rails = make([]control.Endpoint, len(description.Rails))
+	own.Rails = make([]rules.Endpoint, len(description.Rails))
 	var changed, added []string
 	absent, appeared := 0, false
 	for i, r := range description.Rails {
@@ -70,7 +71,7 @@ func (t *addressTracker) check(description *dataplane.Description) error {
 		if r.Absent {
 			absent++
 		} else if i >= len(t.known.Rails) || !sameEndpoint(description.Transport, r.At, t.known.Rails[i]) {
-			appeared = appeared || i < len(t.known.Rails) && t.known.Rails[i] == control.Endpoint{}
+			appeared = appeared || i < len(t.known.Rails) && t.known.Rails[i] == rules.Endpoint{}
 			changed = append(changed, r.Interface)
 			added = append(added, r.Address)
 		}
@@ -82,7 +83,7 @@ func (t *addressTracker) check(description *dataplane.Description) error {
 	}
 	if at := t.cfg.RPC; at.Addr().IsValid() {
 		own.RPC = at.String()
-	} else if first := dataplane.FirstEndpoint(own.Rails); first.UDP.IsValid() {
+	} else if first := plane.FirstEndpoint(own.Rails); first.UDP.IsValid() {
 		own.RPC = netip.AddrPortFrom(first.UDP.Addr(), at.Port()).String()
 	}
 	if err := t.listeners.update(daemonAddresses(t.cfg, &own, description.Legs)); err != nil {
@@ -93,7 +94,7 @@ func (t *addressTracker) check(description *dataplane.Description) error {
 	if isKnown {
 		return nil
 	}
-	member := slices.ContainsFunc(t.loop.registers[:], func(r control.Register) bool { return r.State != control.RegisterVacant })
+	member := slices.ContainsFunc(t.loop.registers[:], func(r rules.Register) bool { return r.State != rules.RegisterVacant })
 	if member && !t.rpcChanged && len(changed) < len(description.Rails)-absent && !(appeared && t.isRejoinDue()) {
 		what := fmt.Sprintf("do not know the new address of %s (%s)", strings.Join(changed, ", "), strings.Join(added, ", "))
 		if len(changed) == 0 {
@@ -114,7 +115,7 @@ const rejoinSpacing = time.Second
 func (t *addressTracker) isRejoinDue() bool {
 	r := &t.loop.registers[0]
 	if t.rejoinAt.IsZero() || !r.Valid(t.loop.plane.Now()) {
-		wait := time.Duration(r.Slot+r.Group%control.SeatsWanted+1) * rejoinSpacing
+		wait := time.Duration(r.Slot+r.Group%protocol.SeatsWanted+1) * rejoinSpacing
 		t.rejoinAt = time.Now().Add(wait)
 		time.AfterFunc(wait, t.loop.plane.Interrupt)
 	}
@@ -122,7 +123,7 @@ func (t *addressTracker) isRejoinDue() bool {
 }
 
 // move switches this node to the addresses in own. A member leaves and rejoins. added lists the new addresses.
-func (t *addressTracker) move(own control.Peer, added []string, member bool) error {
+func (t *addressTracker) move(own rules.Peer, added []string, member bool) error {
 	if t.rpcChanged {
 		added = append(added, "RPC address "+own.RPC)
 	}
@@ -140,7 +141,7 @@ func (t *addressTracker) move(own control.Peer, added []string, member bool) err
 	if !member || !t.leave.leftAt().IsZero() {
 		return nil
 	}
-	if err := t.loop.runCommand(control.OrderJoin, ""); err != nil {
+	if err := t.loop.runCommand(protocol.OrderJoin, ""); err != nil {
 		return err
 	}
 	t.loop.readRegisters()
@@ -176,41 +177,41 @@ func sameRPCAddress(a, b string, configured bool) bool {
 }
 
 // sameEndpoint reports whether frames sent to a arrive at b.
-func sameEndpoint(transport string, a, b control.Endpoint) bool {
-	return a.UDP == b.UDP && (transport == dataplane.TransportUDP || a.MAC == b.MAC)
+func sameEndpoint(transport string, a, b rules.Endpoint) bool {
+	return a.UDP == b.UDP && (transport == plane.TransportUDP || a.MAC == b.MAC)
 }
 
 // leaveAll leaves all groups immediately, starting at the highest level. It announces the leave and transfers
 // leadership, but waits for no confirmation, because that might no longer reach this node.
 func (l *loop) leaveAll(why string) error {
-	for p := control.Place(control.Places); p > 0; {
+	for p := rules.Place(rules.Places); p > 0; {
 		p--
-		if l.registers[p].State == control.RegisterVacant {
+		if l.registers[p].State == rules.RegisterVacant {
 			continue
 		}
-		if err := l.runCommand(control.OrderLeave, why); err != nil {
+		if err := l.runCommand(protocol.OrderLeave, why); err != nil {
 			return err
 		}
-		if err := l.plane.Apply(control.Command{Kind: control.CommandVacate, Level: p.Level(), Seat: p.Seat()}); err != nil {
+		if err := l.plane.Apply(rules.Command{Kind: rules.CommandVacate, Level: p.Level(), Seat: p.Seat()}); err != nil {
 			return fmt.Errorf("vacate the register of place %d: %w", p, err)
 		}
 	}
-	return l.runCommand(control.OrderNone, why) // This step lets the protocol notice the vacant registers.
+	return l.runCommand(protocol.OrderNone, why) // This step lets the protocol notice the vacant registers.
 }
 
 // runCommand runs a step for a command that the daemon itself issues. why is the reason to record if the node leaves.
-func (l *loop) runCommand(o control.Order, why string) error {
-	return l.runStep(control.HostInput{Order: o}, why)
+func (l *loop) runCommand(o protocol.Order, why string) error {
+	return l.runStep(protocol.HostInput{Order: o}, why)
 }
 
 // runStep runs a step outside the loop's iterations, and reports its results immediately.
-func (l *loop) runStep(in control.HostInput, why string) error {
+func (l *loop) runStep(in protocol.HostInput, why string) error {
 	now := l.plane.Now()
 	l.readRegisters()
 	in.Unsaved, _ = l.disk.status()
 	out, err := l.step(now, in)
 	for i := range out.Events {
-		if e := &out.Events[i]; e.Kind == control.EventLeft {
+		if e := &out.Events[i]; e.Kind == protocol.EventLeft {
 			e.Why = why
 		}
 	}
@@ -260,8 +261,8 @@ func (r *rpcListeners) update(addresses []string) error {
 
 // rails returns the configured interfaces. Each has its configured address, and the address under which peers know this
 // node from a previous daemon.
-func rails(cfg *config.Config, rosters []*control.Roster) []dataplane.Rail {
-	var known []control.Endpoint
+func rails(cfg *config.Config, rosters []*rules.Roster) []plane.Rail {
+	var known []rules.Endpoint
 	if len(rosters) > 0 {
 		for _, seat := range rosters[0].Seats {
 			if seat.Name == cfg.Node {
@@ -278,7 +279,7 @@ func rails(cfg *config.Config, rosters []*control.Roster) []dataplane.Rail {
 
 // daemonAddresses returns the RPC addresses to listen on: the configured one, or else one on each rail and on each
 // leg. A founder's name often resolves to its address in the joining node's own rack.
-func daemonAddresses(cfg *config.Config, self *control.Peer, legs []plane.Leg) []string {
+func daemonAddresses(cfg *config.Config, self *rules.Peer, legs []plane.Leg) []string {
 	list := []string{self.RPC}
 	if cfg.RPC.Addr().IsValid() {
 		return list
@@ -294,7 +295,7 @@ func daemonAddresses(cfg *config.Config, self *control.Peer, legs []plane.Leg) [
 	return list
 }
 
-func addressesOf(rails []dataplane.OnRail) (list []string) {
+func addressesOf(rails []plane.OnRail) (list []string) {
 	for _, r := range rails {
 		list = append(list, r.Address)
 	}

@@ -7,8 +7,9 @@ import (
 	"testing"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 )
 
 // If the daemon listens on every rail, only the port must match. If an address is configured, all of it must.
@@ -31,14 +32,14 @@ func TestSameRPCAddress(t *testing.T) {
 
 // A restarted daemon prefers the addresses under which its peers know the node.
 func TestRailsPreferKnownAddresses(t *testing.T) {
-	seat := func(name string, ports ...string) (e control.Entry) {
+	seat := func(name string, ports ...string) (e rules.Entry) {
 		e.Name = name
 		for _, p := range ports {
-			e.Rails = append(e.Rails, control.Endpoint{UDP: netip.MustParseAddrPort(p)})
+			e.Rails = append(e.Rails, rules.Endpoint{UDP: netip.MustParseAddrPort(p)})
 		}
 		return e
 	}
-	rosters := []*control.Roster{{Seats: []control.Entry{seat("n1", "10.0.0.1:7746"), seat("n2", "10.0.0.2:7746")}}}
+	rosters := []*rules.Roster{{Seats: []rules.Entry{seat("n1", "10.0.0.1:7746"), seat("n2", "10.0.0.2:7746")}}}
 	got := rails(&config.Config{Node: "n2", Interfaces: []string{"a", "b"}}, rosters)
 	if got[0].Known != netip.MustParseAddr("10.0.0.2") || got[0].Address.IsValid() || got[1].Known.IsValid() {
 		t.Errorf("got %+v", got)
@@ -47,35 +48,35 @@ func TestRailsPreferKnownAddresses(t *testing.T) {
 
 // pinnedPlane is a data plane with a register that a previous daemon left behind.
 type pinnedPlane struct {
-	dataplane.Plane
-	register control.Register
+	plane.Plane
+	register rules.Register
 }
 
-func (p *pinnedPlane) Snapshot(_ control.Place, r *control.Register, _ *control.Tally, _ control.Bitmap) {
+func (p *pinnedPlane) Snapshot(_ rules.Place, r *rules.Register, _ *rules.Tally, _ rules.Bitmap) {
 	*r = p.register
 }
 
 // The kernel's state is kept if the configuration describes the same node. Otherwise the node leaves under its previous
 // identity.
 func TestPreviousIdentityIsDetected(t *testing.T) {
-	member := control.Register{State: control.RegisterMember, Group: 4, Slot: 2, Incarnation: 9, BeatBallot: 1, UpperUntil: 77}
-	roster := &control.Roster{Seats: []control.Entry{{Slot: 2, Peer: control.Peer{Name: "cn002", RPC: "10.0.0.2:7746", Incarnation: 9}}}}
+	member := rules.Register{State: rules.RegisterMember, Group: 4, Slot: 2, Incarnation: 9, BeatBallot: 1, UpperUntil: 77}
+	roster := &rules.Roster{Seats: []rules.Entry{{Slot: 2, Peer: rules.Peer{Name: "cn002", RPC: "10.0.0.2:7746", Incarnation: 9}}}}
 	for _, c := range []struct {
 		name   string
-		change func(*plan, *control.Register)
+		change func(*plan, *rules.Register)
 		why    string // part of the expected reason; empty if the state is kept
 	}{
-		{"the same", func(*plan, *control.Register) {}, ""},
-		{"no register", func(p *plan, r *control.Register) { *r, p.control.Group = control.Register{}, 5 }, ""},
-		{"moved", func(p *plan, _ *control.Register) { p.control.Group = 5 }, "from group 4 to group 5"},
-		{"renamed", func(p *plan, _ *control.Register) { p.control.Self.Name = "dn002" }, "from cn002 to dn002"},
-		{"no saved roster", func(p *plan, _ *control.Register) { p.control.Held[0], p.control.Self.Name = nil, "dn002" }, ""},
-		{"groups merged", func(p *plan, _ *control.Register) { p.control.Top = 0 }, "from several groups to one"},
-		{"group split", func(_ *plan, r *control.Register) { r.UpperUntil = control.MaxTime }, "from one group to several"},
-		{"no heartbeat yet", func(_ *plan, r *control.Register) { r.BeatBallot, r.UpperUntil = 0, control.MaxTime }, ""},
+		{"the same", func(*plan, *rules.Register) {}, ""},
+		{"no register", func(p *plan, r *rules.Register) { *r, p.control.Group = rules.Register{}, 5 }, ""},
+		{"moved", func(p *plan, _ *rules.Register) { p.control.Group = 5 }, "from group 4 to group 5"},
+		{"renamed", func(p *plan, _ *rules.Register) { p.control.Self.Name = "dn002" }, "from cn002 to dn002"},
+		{"no saved roster", func(p *plan, _ *rules.Register) { p.control.Held[0], p.control.Self.Name = nil, "dn002" }, ""},
+		{"groups merged", func(p *plan, _ *rules.Register) { p.control.Top = 0 }, "from several groups to one"},
+		{"group split", func(_ *plan, r *rules.Register) { r.UpperUntil = rules.MaxTime }, "from one group to several"},
+		{"no heartbeat yet", func(_ *plan, r *rules.Register) { r.BeatBallot, r.UpperUntil = 0, rules.MaxTime }, ""},
 	} {
-		p := &plan{control: control.HostConfig{Top: 1, Config: control.Config{Group: 4, Self: control.Peer{Name: "cn002", RPC: "10.0.0.3:7746"}}}}
-		p.control.Held[0] = []*control.Roster{roster}
+		p := &plan{control: protocol.HostConfig{Top: 1, Config: protocol.Config{Group: 4, Self: rules.Peer{Name: "cn002", RPC: "10.0.0.3:7746"}}}}
+		p.control.Held[0] = []*rules.Roster{roster}
 		plane := &pinnedPlane{register: member}
 		c.change(p, &plane.register)
 		previous := p.findPreviousIdentity(plane)
@@ -94,14 +95,14 @@ func TestPreviousIdentityIsDetected(t *testing.T) {
 
 // A node may be renamed to an unused name, but not to the name of another member.
 func TestNameOfAnotherMemberIsRejected(t *testing.T) {
-	plane := &pinnedPlane{register: control.Register{State: control.RegisterMember, Slot: 2, Incarnation: 9}}
-	roster := &control.Roster{Seats: []control.Entry{
-		{Slot: 1, Peer: control.Peer{Name: "cn001", RPC: "10.0.0.1:7746", Incarnation: 8}},
-		{Slot: 2, Peer: control.Peer{Name: "cn002", RPC: "10.0.0.2:7746", Incarnation: 9}},
+	plane := &pinnedPlane{register: rules.Register{State: rules.RegisterMember, Slot: 2, Incarnation: 9}}
+	roster := &rules.Roster{Seats: []rules.Entry{
+		{Slot: 1, Peer: rules.Peer{Name: "cn001", RPC: "10.0.0.1:7746", Incarnation: 8}},
+		{Slot: 2, Peer: rules.Peer{Name: "cn002", RPC: "10.0.0.2:7746", Incarnation: 9}},
 	}}
 	for name, wantErr := range map[string]bool{"cn001": true, "cn002": false, "dn002": false} {
-		p := &plan{control: control.HostConfig{Config: control.Config{Self: control.Peer{Name: name, RPC: "10.0.0.2:7746"}}}}
-		p.control.Held[0] = []*control.Roster{roster}
+		p := &plan{control: protocol.HostConfig{Config: protocol.Config{Self: rules.Peer{Name: name, RPC: "10.0.0.2:7746"}}}}
+		p.control.Held[0] = []*rules.Roster{roster}
 		if err := p.checkNameConflict(plane); (err != nil) != wantErr || wantErr && !strings.Contains(err.Error(), "omit `node`") {
 			t.Errorf("as %s: %v", name, err)
 		}
@@ -122,7 +123,7 @@ nodes = "cn[1-3]"
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := hostConfig(cfg, control.Peer{Name: "cn1", RPC: "10.1.0.1:7746"}).Config.Contacts
+	got := hostConfig(cfg, rules.Peer{Name: "cn1", RPC: "10.1.0.1:7746"}).Config.Contacts
 	if want := []string{"10.1.0.1:7746", "cn2:7746", "cn3:7746"}; !slices.Equal(got, want) {
 		t.Errorf("the contacts are %q, want %q", got, want)
 	}

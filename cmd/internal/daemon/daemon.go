@@ -16,8 +16,10 @@ import (
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/packaging/version"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
 	"rollcall/view/publish"
 )
 
@@ -30,7 +32,7 @@ type daemon struct {
 	sender    *rpc.Sender
 	server    *rpc.Server
 	keys      *keyring
-	frameKeys atomic.Pointer[dataplane.Keys] // the keys that the data plane holds
+	frameKeys atomic.Pointer[wire.Keys] // the keys that the data plane holds
 	api       *api.Source
 	loop      *loop
 	addresses *addressTracker
@@ -63,7 +65,7 @@ func run(ctx context.Context, p *plan, log zerolog.Logger) error {
 	previous := p.findPreviousIdentity(plane)
 	if previous != nil {
 		// They belong to the node's previous groups.
-		p.control.Held, p.control.Departures = [control.Places][]*control.Roster{}, nil
+		p.control.Held, p.control.Departures = [rules.Places][]*rules.Roster{}, nil
 	}
 
 	ctx, stop := context.WithCancel(ctx)
@@ -113,7 +115,7 @@ func (d *daemon) runLoop(ctx context.Context, previous *previousIdentity) error 
 		}
 	}
 	if since := d.warnings.leave.leftAt(); !since.IsZero() {
-		if err := d.loop.runCommand(control.OrderLeave, "requested by an operator on "+since.Format(time.DateTime)); err != nil {
+		if err := d.loop.runCommand(protocol.OrderLeave, "requested by an operator on "+since.Format(time.DateTime)); err != nil {
 			return err
 		}
 	}
@@ -121,9 +123,9 @@ func (d *daemon) runLoop(ctx context.Context, previous *previousIdentity) error 
 }
 
 // deliver passes a message from another daemon to the loop.
-func (d *daemon) deliver(m control.Message, processed func()) error {
+func (d *daemon) deliver(m protocol.Message, processed func()) error {
 	d.sender.ReceivedFrom(&m.From)
-	return d.loop.offer(input{HostInput: control.HostInput{Message: &m}, processed: processed})
+	return d.loop.offer(input{HostInput: protocol.HostInput{Message: &m}, processed: processed})
 }
 
 // serve starts all services that run next to the loop.
@@ -147,7 +149,7 @@ func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listene
 }
 
 // logStart logs the daemon's version and setup, and any warnings.
-func (d *daemon) logStart(description *dataplane.Description) {
+func (d *daemon) logStart(description *plane.Description) {
 	cfg := d.plan.cfg
 	line := d.log.Info().Str("version", version.String()).Str("cluster", cfg.Cluster).
 		Str("plane", description.Plane).Str("attach", description.Attach).Str("transport", description.Transport).
@@ -176,12 +178,12 @@ func (d *daemon) Health() api.Health {
 	h.Accepted, h.Refused = d.server.Counts()
 	h.Sent, h.Failed = d.sender.Counts()
 	h.Datagrams = d.datagrams.Counts()
-	h.FailedDatagrams = d.plane.(dataplane.DatagramCounter).FailedDatagrams()
+	h.FailedDatagrams = d.plane.(plane.DatagramCounter).FailedDatagrams()
 	return h
 }
 
 // Frames implements api.Daemon.
-func (d *daemon) Frames() [control.Reasons]uint64 { return d.plane.Stats() }
+func (d *daemon) Frames() [rules.Reasons]uint64 { return d.plane.Stats() }
 
 // SetHTTPWarning implements api.Daemon.
 func (d *daemon) SetHTTPWarning(why string) { d.warnings.http.Set(why) }
@@ -195,7 +197,7 @@ func (d *daemon) Reload() error {
 }
 
 // Order implements api.Daemon.
-func (d *daemon) Order(ctx context.Context, o publish.Order, in control.HostInput) error {
+func (d *daemon) Order(ctx context.Context, o publish.Order, in protocol.HostInput) error {
 	done := make(chan error, 1)
 	if err := d.loop.offer(input{HostInput: in, done: done}); err != nil {
 		return err

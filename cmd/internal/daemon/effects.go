@@ -12,8 +12,10 @@ import (
 	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/rpc/datagram"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/view"
 )
 
@@ -21,7 +23,7 @@ import (
 type effectRunner struct {
 	viewPublisher
 	cache       *statedir.CacheWriter
-	plane       dataplane.Plane
+	plane       plane.Plane
 	sender      *rpc.Sender
 	datagrams   *datagram.Transport
 	parts       *part.Registry
@@ -33,14 +35,14 @@ type effectRunner struct {
 	instruments *api.Instruments
 }
 
-func (fx *effectRunner) writeRecord(r *control.InstanceRecord) error {
+func (fx *effectRunner) writeRecord(r *record.InstanceRecord) error {
 	return statedir.OpenFounder(fx.state.Config.StateDir, r)
 }
 
 func (fx *effectRunner) reportDiskError(diskErr error) {
-	e, awaits := control.Event{Kind: control.EventDiskBack, At: fx.state.Now()}, ""
+	e, awaits := protocol.Event{Kind: protocol.EventDiskBack, At: fx.state.Now()}, ""
 	if diskErr != nil {
-		e.Kind, e.Why = control.EventDiskLost, diskErr.Error()
+		e.Kind, e.Why = protocol.EventDiskLost, diskErr.Error()
 		awaits = "its disk: " + e.Why
 	}
 	fx.state.Stuck.Set(awaits)
@@ -48,14 +50,14 @@ func (fx *effectRunner) reportDiskError(diskErr error) {
 	fx.state.Raise()
 }
 
-func (fx *effectRunner) setRosters(r control.PlaceRosters) {
+func (fx *effectRunner) setRosters(r protocol.PlaceRosters) {
 	fx.cache.Held[r.Place] = r.Rosters
 	fx.sender.SetRosters(r)
 }
 
-func (fx *effectRunner) setDepartures(d []control.Departure) { fx.cache.Departures = d }
+func (fx *effectRunner) setDepartures(d []protocol.Departure) { fx.cache.Departures = d }
 
-func (fx *effectRunner) setFounders(l *control.FounderList) { fx.cache.Founders = *l }
+func (fx *effectRunner) setFounders(l *record.FounderList) { fx.cache.Founders = *l }
 
 func (fx *effectRunner) saveCache() { fx.cache.Schedule() }
 
@@ -63,13 +65,13 @@ func (fx *effectRunner) probe(addresses []string, answered func(string)) {
 	fx.sender.Probe(addresses, answered)
 }
 
-func (fx *effectRunner) beforePublish(out *control.HostOutput) { fx.parts.BeforePublish.Call(out) }
+func (fx *effectRunner) beforePublish(out *protocol.HostOutput) { fx.parts.BeforePublish.Call(out) }
 
 func (fx *effectRunner) publish(v *view.ClusterView) { fx.viewPublisher.publish(v, fx.topMembers()) }
 
-func (fx *effectRunner) afterInstall(out *control.HostOutput) { fx.parts.AfterInstall.Call(out) }
+func (fx *effectRunner) afterInstall(out *protocol.HostOutput) { fx.parts.AfterInstall.Call(out) }
 
-func (fx *effectRunner) event(e *control.Event, hash uint64) {
+func (fx *effectRunner) event(e *protocol.Event, hash uint64) {
 	fx.instruments.ObserveEvent(e)
 	if fx.expected.isFailure(e) {
 		fx.instruments.ObserveFailure()
@@ -80,13 +82,13 @@ func (fx *effectRunner) event(e *control.Event, hash uint64) {
 
 // topMembers returns the members of the top level, or nil if this node is not one of them.
 func (fx *effectRunner) topMembers() history.TopMembers {
-	for _, at := range []control.Place{control.SeatAt(1), control.LeaderAt(1)} {
+	for _, at := range []rules.Place{rules.SeatAt(1), rules.LeaderAt(1)} {
 		if len(fx.cache.Held[at]) == 0 {
 			continue
 		}
-		var r control.Register
-		fx.plane.Snapshot(at, &r, nil, control.Bitmap{})
-		if r.State == control.RegisterMember {
+		var r rules.Register
+		fx.plane.Snapshot(at, &r, nil, rules.Bitmap{})
+		if r.State == rules.RegisterMember {
 			return history.TopMembersIn(fx.cache.Held[at][0], r.Committed.Members)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/maintenance"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view/publish"
 )
 
@@ -62,29 +62,29 @@ func (x expectations) explainsLostView() bool {
 }
 
 // deservesWarning reports whether an event shows a fault that no announcement explains.
-func (x expectations) deservesWarning(e *control.Event) bool {
+func (x expectations) deservesWarning(e *protocol.Event) bool {
 	switch e.Kind {
 	// The last node of a group leaves without a successor, so the level above finds it silent. Only its removal shows
 	// whether it has failed.
-	case control.EventSuspect:
+	case protocol.EventSuspect:
 		return e.Level == 0 && !x.covers(e.Removed...)
-	case control.EventInstalled:
+	case protocol.EventInstalled:
 		return e.Level > 0 && x.isFailure(e)
-	case control.EventRailLost: // The fault may be at either end.
+	case protocol.EventRailLost: // The fault may be at either end.
 		return !x.covers(e.Nodes...) && !x.coversSelf()
-	case control.EventLost:
+	case protocol.EventLost:
 		return !x.explainsLostView()
-	case control.EventRemoved: // A node that is removed from a higher level is still in the cluster.
+	case protocol.EventRemoved: // A node that is removed from a higher level is still in the cluster.
 		return e.Level == 0 && !x.explainsLostView()
-	case control.EventMismatch, control.EventRefused, control.EventQuarantined, control.EventProbation, control.EventSpent,
-		control.EventDiskLost, control.EventVMFailed, control.EventVMLostData, control.EventBug:
+	case protocol.EventMismatch, protocol.EventRefused, protocol.EventQuarantined, protocol.EventProbation, protocol.EventSpent,
+		protocol.EventDiskLost, protocol.EventVMFailed, protocol.EventVMLostData, protocol.EventBug:
 		return true
 	}
 	return false
 }
 
 // isFailure reports whether this node has led a view change that removed a node unexpectedly.
-func (x expectations) isFailure(e *control.Event) bool {
-	return e.Kind == control.EventInstalled &&
-		slices.ContainsFunc(e.Evidence, func(about control.Evidence) bool { return !about.Left && !x.covers(about.Name) })
+func (x expectations) isFailure(e *protocol.Event) bool {
+	return e.Kind == protocol.EventInstalled &&
+		slices.ContainsFunc(e.Evidence, func(about protocol.Evidence) bool { return !about.Left && !x.covers(about.Name) })
 }

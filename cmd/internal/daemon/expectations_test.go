@@ -13,7 +13,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/maintenance"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view/publish"
 )
 
@@ -30,21 +30,21 @@ func expecting(announced string) expectations {
 func TestOnlyUnannouncedFaultsAreWarnings(t *testing.T) {
 	for _, c := range []struct {
 		announced string
-		event     control.Event
+		event     protocol.Event
 		want      string
 	}{
-		{"cn2", control.Event{Kind: control.EventSuspect, Removed: []string{"cn2"}}, "info"},
-		{"cn2", control.Event{Kind: control.EventSuspect, Removed: []string{"cn2", "cn3"}}, "warn"},
-		{"cn2", control.Event{Kind: control.EventSuspect, Level: 1, Removed: []string{"cn3"}}, "info"},
-		{"cn2", control.Event{Kind: control.EventInstalled, Level: 1, Evidence: []control.Evidence{{Name: "cn3", Left: true}}}, "info"},
-		{"cn2", control.Event{Kind: control.EventInstalled, Level: 1, Evidence: []control.Evidence{{Name: "cn3"}}}, "warn"},
-		{"cn1", control.Event{Kind: control.EventRailLost, Nodes: []string{"cn2"}}, "info"},
-		{"cn2", control.Event{Kind: control.EventRailLost, Nodes: []string{"cn2"}}, "info"},
-		{"cn3", control.Event{Kind: control.EventRailLost, Nodes: []string{"cn2"}}, "warn"},
-		{"cn2", control.Event{Kind: control.EventLost}, "warn"},
-		{"cn1", control.Event{Kind: control.EventLost}, "info"},
-		{"head1", control.Event{Kind: control.EventLost}, "info"},
-		{"head1", control.Event{Kind: control.EventMismatch}, "warn"},
+		{"cn2", protocol.Event{Kind: protocol.EventSuspect, Removed: []string{"cn2"}}, "info"},
+		{"cn2", protocol.Event{Kind: protocol.EventSuspect, Removed: []string{"cn2", "cn3"}}, "warn"},
+		{"cn2", protocol.Event{Kind: protocol.EventSuspect, Level: 1, Removed: []string{"cn3"}}, "info"},
+		{"cn2", protocol.Event{Kind: protocol.EventInstalled, Level: 1, Evidence: []protocol.Evidence{{Name: "cn3", Left: true}}}, "info"},
+		{"cn2", protocol.Event{Kind: protocol.EventInstalled, Level: 1, Evidence: []protocol.Evidence{{Name: "cn3"}}}, "warn"},
+		{"cn1", protocol.Event{Kind: protocol.EventRailLost, Nodes: []string{"cn2"}}, "info"},
+		{"cn2", protocol.Event{Kind: protocol.EventRailLost, Nodes: []string{"cn2"}}, "info"},
+		{"cn3", protocol.Event{Kind: protocol.EventRailLost, Nodes: []string{"cn2"}}, "warn"},
+		{"cn2", protocol.Event{Kind: protocol.EventLost}, "warn"},
+		{"cn1", protocol.Event{Kind: protocol.EventLost}, "info"},
+		{"head1", protocol.Event{Kind: protocol.EventLost}, "info"},
+		{"head1", protocol.Event{Kind: protocol.EventMismatch}, "warn"},
 	} {
 		var line bytes.Buffer
 		logEvent(zerolog.New(&line), &c.event, []string{"ib0"}, expecting(c.announced))
@@ -56,14 +56,14 @@ func TestOnlyUnannouncedFaultsAreWarnings(t *testing.T) {
 
 func TestOnlyUnexpectedRemovalsAreFailures(t *testing.T) {
 	for _, c := range []struct {
-		evidence []control.Evidence
+		evidence []protocol.Evidence
 		want     bool
 	}{
 		{nil, false},
-		{[]control.Evidence{{Name: "cn2"}, {Name: "cn3", Left: true}}, false},
-		{[]control.Evidence{{Name: "cn2"}, {Name: "cn3"}}, true},
+		{[]protocol.Evidence{{Name: "cn2"}, {Name: "cn3", Left: true}}, false},
+		{[]protocol.Evidence{{Name: "cn2"}, {Name: "cn3"}}, true},
 	} {
-		if got := expecting("cn2").isFailure(&control.Event{Kind: control.EventInstalled, Evidence: c.evidence}); got != c.want {
+		if got := expecting("cn2").isFailure(&protocol.Event{Kind: protocol.EventInstalled, Evidence: c.evidence}); got != c.want {
 			t.Errorf("%+v: got %t, want %t", c.evidence, got, c.want)
 		}
 	}

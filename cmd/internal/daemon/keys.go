@@ -12,8 +12,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config/key"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/wire"
 )
 
 // withdrawalDelay is how long a key is still accepted after it was removed from the key file. The leader switches to a
@@ -25,10 +25,10 @@ const withdrawalDelay = 10 * time.Second
 type keyring struct {
 	file         string
 	log          zerolog.Logger
-	register     func() control.Register
-	setFrameKeys func(context.Context, *dataplane.Keys) error // replaces the keys that sign frames
-	setRPCKeys   func(key.Ring) error                         // replaces the keys that authenticate RPCs
-	wait         time.Duration                                // withdrawalDelay, except in tests
+	register     func() rules.Register
+	setFrameKeys func(context.Context, *wire.Keys) error // replaces the keys that sign frames
+	setRPCKeys   func(key.Ring) error                    // replaces the keys that authenticate RPCs
+	wait         time.Duration                           // withdrawalDelay, except in tests
 
 	mu      sync.Mutex
 	held    key.Ring // the accepted keys: first those in the file, then those being withdrawn
@@ -44,7 +44,7 @@ func (k *keyring) reload(ctx context.Context) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	held := slices.Clone(ring)
-	if k.register().State != control.RegisterVacant { // No peer relies on the keys of a node that is in no group.
+	if k.register().State != rules.RegisterVacant { // No peer relies on the keys of a node that is in no group.
 		for _, old := range k.held {
 			if !slices.Contains(ring, old) {
 				held = append(held, old)
@@ -73,7 +73,7 @@ func (k *keyring) reload(ctx context.Context) error {
 
 // withdraw drops the keys that are not in ring, unless the file has been reloaded meanwhile. It retries until it
 // succeeds, and reports only its first failure, to the logger failures.
-func (k *keyring) withdraw(ctx context.Context, ring key.Ring, frames *dataplane.Keys, reads int, failures zerolog.Logger) {
+func (k *keyring) withdraw(ctx context.Context, ring key.Ring, frames *wire.Keys, reads int, failures zerolog.Logger) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.reloads != reads {
@@ -92,7 +92,7 @@ func (k *keyring) withdraw(ctx context.Context, ring key.Ring, frames *dataplane
 }
 
 // use installs the keys in both the data plane and the RPC transport, or in neither.
-func (k *keyring) use(ctx context.Context, ring key.Ring, frames *dataplane.Keys) error {
+func (k *keyring) use(ctx context.Context, ring key.Ring, frames *wire.Keys) error {
 	both := slices.Concat(k.held, ring) // Accept both sets during the switch, so that no peer is rejected.
 	if err := k.setRPCKeys(both); err != nil {
 		return err

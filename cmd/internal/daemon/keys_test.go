@@ -13,8 +13,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config/key"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/wire"
 	"rollcall/tests/must"
 )
 
@@ -22,26 +22,26 @@ import (
 type keyringFixture struct {
 	*keyring
 	file     string
-	register control.Register
-	frames   chan *dataplane.Keys // the keys that the data plane received
-	rpcKeys  key.Ring             // the keys of the RPC transport
-	refuse   error                // the error that the data plane returns
+	register rules.Register
+	frames   chan *wire.Keys // the keys that the data plane received
+	rpcKeys  key.Ring        // the keys of the RPC transport
+	refuse   error           // the error that the data plane returns
 }
 
 func newKeyringFixture(t *testing.T) *keyringFixture {
 	t.Helper()
-	s := &keyringFixture{file: filepath.Join(t.TempDir(), "key"), frames: make(chan *dataplane.Keys, 10)}
+	s := &keyringFixture{file: filepath.Join(t.TempDir(), "key"), frames: make(chan *wire.Keys, 10)}
 	if _, err := key.Create(s.file); err != nil {
 		t.Fatal(err)
 	}
 	held, err := key.Load(s.file)
 	must.Do(t, err)
-	s.rpcKeys, s.register.State = held, control.RegisterMember
+	s.rpcKeys, s.register.State = held, rules.RegisterMember
 	s.keyring = &keyring{
 		file: s.file, log: zerolog.Nop(), held: held, wait: time.Hour,
-		register:   func() control.Register { return s.register },
+		register:   func() rules.Register { return s.register },
 		setRPCKeys: func(r key.Ring) error { s.rpcKeys = r; return nil },
-		setFrameKeys: func(_ context.Context, k *dataplane.Keys) error {
+		setFrameKeys: func(_ context.Context, k *wire.Keys) error {
 			if s.refuse != nil {
 				return s.refuse
 			}
@@ -60,13 +60,13 @@ func (f *keyringFixture) rotation(t *testing.T) key.Ring {
 	return r
 }
 
-func (f *keyringFixture) mustReload(t *testing.T) *dataplane.Keys {
+func (f *keyringFixture) mustReload(t *testing.T) *wire.Keys {
 	t.Helper()
 	must.Do(t, f.reload(t.Context()))
 	return <-f.frames
 }
 
-func slots(k *dataplane.Keys) (n int) {
+func slots(k *wire.Keys) (n int) {
 	for _, s := range k.Slots {
 		if s != [16]byte{} {
 			n++
@@ -135,7 +135,7 @@ func TestKeyringRejectsBadFiles(t *testing.T) {
 		}, "one key at a time"},
 		"a file without the signing key": {func(t *testing.T, s *keyringFixture) {
 			s.rotation(t)
-			s.refuse = dataplane.ErrKeySigns
+			s.refuse = wire.ErrKeySigns
 		}, "signs"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -168,7 +168,7 @@ func TestSigningKeyIsNotWithdrawn(t *testing.T) {
 	s.mu.Lock()
 	pending := s.reloads
 	s.mu.Unlock()
-	s.refuse = dataplane.ErrKeySigns
+	s.refuse = wire.ErrKeySigns
 	advertised, err := both[1:].FrameKeys()
 	must.Do(t, err)
 	s.withdraw(t.Context(), both[1:], advertised, pending, zerolog.Nop())
@@ -197,7 +197,7 @@ func TestWithdrawalIsRetried(t *testing.T) {
 	_, err := key.Retire(s.file)
 	must.Do(t, err)
 	refusals, apply := 3, s.setFrameKeys
-	s.wait, s.setFrameKeys = time.Millisecond, func(ctx context.Context, k *dataplane.Keys) error {
+	s.wait, s.setFrameKeys = time.Millisecond, func(ctx context.Context, k *wire.Keys) error {
 		if slots(k) == 1 && refusals > 0 {
 			refusals--
 			return errBusy

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/term"
 
 	"rollcall/cmd/internal/host/service"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view/hostlist"
 )
 
@@ -46,9 +46,9 @@ func withContext(log zerolog.Logger, node string) zerolog.Logger {
 }
 
 // logEvent logs one protocol event. It folds node names into hostlists, and identifies a rail by the local interface.
-func logEvent(log zerolog.Logger, e *control.Event, interfaces []string, expected expectations) {
+func logEvent(log zerolog.Logger, e *protocol.Event, interfaces []string, expected expectations) {
 	line, message := log.WithLevel(warningIf(expected.deservesWarning(e))), eventMessages[e.Kind]
-	if e.Kind == control.EventRemoved && e.Level != 0 { // The node itself is still in the cluster.
+	if e.Kind == protocol.EventRemoved && e.Level != 0 { // The node itself is still in the cluster.
 		message = "this node is no longer a member of the top level"
 	}
 	line = line.Str("event", e.Kind.String()).Uint32("instance", e.Instance)
@@ -72,7 +72,7 @@ func logEvent(log zerolog.Logger, e *control.Event, interfaces []string, expecte
 	}
 	if len(e.Removed) > 0 {
 		key := "removed"
-		if e.Kind == control.EventSuspect {
+		if e.Kind == protocol.EventSuspect {
 			key = "suspected"
 		}
 		line = line.Str(key, hostlist.Fold(e.Removed))
@@ -80,7 +80,7 @@ func logEvent(log zerolog.Logger, e *control.Event, interfaces []string, expecte
 	if len(e.Nodes) > 0 {
 		line = line.Str("nodes", hostlist.Fold(e.Nodes))
 	}
-	if e.Kind == control.EventRailLost || e.Kind == control.EventRailBack {
+	if e.Kind == protocol.EventRailLost || e.Kind == protocol.EventRailBack {
 		line = line.Uint8("rail", e.Rail).Str("interface", interfaces[e.Rail])
 	}
 	if e.Why != "" {
@@ -100,27 +100,27 @@ func warningIf(condition bool) zerolog.Level {
 	return zerolog.InfoLevel
 }
 
-var eventMessages = map[control.EventKind]string{
-	control.EventInstalled:   "view installed",
-	control.EventElected:     "this node became leader",
-	control.EventDeposed:     "this node is no longer leader",
-	control.EventSuspect:     "members are missing heartbeats",
-	control.EventRemoved:     "this node was removed",
-	control.EventLost:        "no quorum or no leader answers",
-	control.EventFounded:     "this node bootstrapped a cluster or re-formed a group",
-	control.EventLeft:        "this node left",
-	control.EventQuarantined: "quarantined a node",
-	control.EventReadmitted:  "readmitted a node",
-	control.EventRefused:     "a join request or an operator command of this node was refused",
-	control.EventMismatch:    "a view's state does not match the agreed digest",
-	control.EventRailLost:    "lost a rail: it delivers no heartbeat replies, while other rails do",
-	control.EventRailBack:    "a rail works again",
-	control.EventProbation:   "a node is on probation and is not readmitted yet",
-	control.EventSpent:       "a group cannot be re-formed again",
-	control.EventDiskLost:    "failed to write the founder's record; steps that depend on it must wait",
-	control.EventDiskBack:    "writing the founder's record works again",
-	control.EventVMStarted:   "a VM was started",
-	control.EventBug:         "the daemon has broken one of its own invariants; report this as a bug, and restart rollcalld if it repeats",
-	control.EventVMFailed:    "a VM failed",
-	control.EventVMLostData:  "a VM has started without its data",
+var eventMessages = map[protocol.EventKind]string{
+	protocol.EventInstalled:   "view installed",
+	protocol.EventElected:     "this node became leader",
+	protocol.EventDeposed:     "this node is no longer leader",
+	protocol.EventSuspect:     "members are missing heartbeats",
+	protocol.EventRemoved:     "this node was removed",
+	protocol.EventLost:        "no quorum or no leader answers",
+	protocol.EventFounded:     "this node bootstrapped a cluster or re-formed a group",
+	protocol.EventLeft:        "this node left",
+	protocol.EventQuarantined: "quarantined a node",
+	protocol.EventReadmitted:  "readmitted a node",
+	protocol.EventRefused:     "a join request or an operator command of this node was refused",
+	protocol.EventMismatch:    "a view's state does not match the agreed digest",
+	protocol.EventRailLost:    "lost a rail: it delivers no heartbeat replies, while other rails do",
+	protocol.EventRailBack:    "a rail works again",
+	protocol.EventProbation:   "a node is on probation and is not readmitted yet",
+	protocol.EventSpent:       "a group cannot be re-formed again",
+	protocol.EventDiskLost:    "failed to write the founder's record; steps that depend on it must wait",
+	protocol.EventDiskBack:    "writing the founder's record works again",
+	protocol.EventVMStarted:   "a VM was started",
+	protocol.EventBug:         "the daemon has broken one of its own invariants; report this as a bug, and restart rollcalld if it repeats",
+	protocol.EventVMFailed:    "a VM failed",
+	protocol.EventVMLostData:  "a VM has started without its data",
 }

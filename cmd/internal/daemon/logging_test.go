@@ -19,7 +19,7 @@ import (
 
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -46,9 +46,9 @@ func decodeLogLine(t *testing.T, line []byte) map[string]any {
 // An event above level 0 keeps its severity, and no event has a duplicate key even if all its fields are set.
 func TestEventLinesHaveUniqueKeys(t *testing.T) {
 	names := []string{"cn002"}
-	for kind := control.EventInstalled; kind < control.EventKinds; kind++ {
+	for kind := protocol.EventInstalled; kind < protocol.EventKinds; kind++ {
 		var line bytes.Buffer
-		logEvent(withContext(zerolog.New(&line), "cn001"), &control.Event{
+		logEvent(withContext(zerolog.New(&line), "cn001"), &protocol.Event{
 			Kind: kind, Instance: 1, Level: 1, From: 7, To: 8, Ballot: 1, Leader: "cn001",
 			Joined: names, Removed: names, Nodes: names, Why: "a reason", Rounds: 1,
 		}, []string{"eth0"}, expectations{})

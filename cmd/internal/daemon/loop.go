@@ -14,7 +14,11 @@ import (
 	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
 	"rollcall/view"
 )
 
@@ -30,16 +34,16 @@ var errBusy = errors.New("too many pending messages; try again")
 
 // host is the part of control.Host, the protocol's state machine, that the loop uses.
 type host interface {
-	Step(control.Time, control.HostInput) control.HostOutput
-	Deadline() control.Time
-	Watch(level uint8) control.Bitmap
-	Status(control.Time, *[control.Places]control.Register) control.HostStatus
+	Step(rules.Time, protocol.HostInput) protocol.HostOutput
+	Deadline() rules.Time
+	Watch(level uint8) rules.Bitmap
+	Status(rules.Time, *[rules.Places]rules.Register) protocol.HostStatus
 	Expect(down []string)
 	Demote(degraded []string)
 	ExpectOutage(nodes []string)
-	Overhear(now control.Time, count uint64)
+	Overhear(now rules.Time, count uint64)
 	Health() uint16
-	ElectionProbes() []control.Outgoing
+	ElectionProbes() []rules.Outgoing
 }
 
 // announced lists the nodes that are expected to be down, and the nodes with an announced network outage.
@@ -49,23 +53,23 @@ type announced struct{ down, outages []string }
 // first group of methods is called during the step. The others are called after the urgent work is done.
 type effects interface {
 	// writeRecord returns when the record is on disk. Only the recordWriter calls it.
-	writeRecord(*control.InstanceRecord) error
-	setRosters(control.PlaceRosters)
-	setDepartures([]control.Departure)
-	setFounders(*control.FounderList)
-	observe(*control.Message) // observe precedes the step that handles a received message.
-	send(control.Envelope)
+	writeRecord(*record.InstanceRecord) error
+	setRosters(protocol.PlaceRosters)
+	setDepartures([]protocol.Departure)
+	setFounders(*record.FounderList)
+	observe(*protocol.Message) // observe precedes the step that handles a received message.
+	send(protocol.Envelope)
 	flush() // flush follows the last send of a step.
 	probe(addresses []string, answered func(address string))
-	beforePublish(*control.HostOutput) // beforePublish passes the output of every step to the other parts.
+	beforePublish(*protocol.HostOutput) // beforePublish passes the output of every step to the other parts.
 	publish(*view.ClusterView)
 	withdraw()
 
-	saveCache()                   // saveCache saves the rosters and departures for the next daemon.
-	noteLeavers([]control.Leaver) // noteLeavers precedes install if both belong to one step.
+	saveCache()                    // saveCache saves the rosters and departures for the next daemon.
+	noteLeavers([]protocol.Leaver) // noteLeavers precedes install if both belong to one step.
 	install(*view.ClusterView)
-	afterInstall(*control.HostOutput)    // afterInstall passes that output to them again.
-	event(e *control.Event, hash uint64) // hash is that of the installed view, or 0 for other events.
+	afterInstall(*protocol.HostOutput)    // afterInstall passes that output to them again.
+	event(e *protocol.Event, hash uint64) // hash is that of the installed view, or 0 for other events.
 	reportValidity(valid bool)
 	reportSendError(sending error) // called with nil when sending works again
 	reportDiskError(diskErr error) // reports a failure to write the founder's record, or nil when it ends
@@ -81,7 +85,7 @@ type effects interface {
 // reportDelay, so that it does not compete with programs that wait for the view.
 type loop struct {
 	host    host
-	plane   dataplane.Plane
+	plane   plane.Plane
 	effects effects
 	inbox   chan *input
 	disk    recordWriter
@@ -100,25 +104,25 @@ type loop struct {
 	// degraded holds a new list of degraded nodes in the same way.
 	degraded atomic.Pointer[[]string]
 
-	registers       [control.Places]control.Register
-	tallies         [control.Levels]*control.Tally // nil for a level above 0 at which this node has never voted
-	publishedStates [control.Slots]uint32          // the member states that the data plane received last
-	maxSleep        time.Duration                  // the time between ticks, which is also the longest sleep
-	nextTick        control.Time
-	nextRecheck     control.Time    // when to recheck members that are shown as suspect; 0 if there are none
+	registers       [rules.Places]rules.Register
+	tallies         [rules.Levels]*rules.Tally // nil for a level above 0 at which this node has never voted
+	publishedStates [rules.Slots]uint32        // the member states that the data plane received last
+	maxSleep        time.Duration              // the time between ticks, which is also the longest sleep
+	nextTick        rules.Time
+	nextRecheck     rules.Time      // when to recheck members that are shown as suspect; 0 if there are none
 	unsaved         bool            // whether a record is waiting to be written to disk
-	sentAt          control.Time    // when the last frames were sent
-	deferredWakes   dataplane.Wakes // wake-ups that arrived while the loop waited for the disk
+	sentAt          rules.Time      // when the last frames were sent
+	deferredWakes   plane.Wakes     // wake-ups that arrived while the loop waited for the disk
 	valid           bool            // whether the lease was valid when it was last reported
 	reportDelay     time.Duration   // how long reporting is deferred after a new view
 	pending         []pendingOutput // the outputs that have not been reported yet, in order
-	reportAt        control.Time    // when to report them; 0 means immediately
-	publishedAt     control.Time    // when the last view was published to readers
+	reportAt        rules.Time      // when to report them; 0 means immediately
+	publishedAt     rules.Time      // when the last view was published to readers
 	changed         bool            // whether the published snapshot is out of date
 	lastSendErr     error           // the error of the last Send
 	reportedSendErr error           // the send error that was last reported
 	reportedDiskErr error           // the disk error that was last reported
-	resignAt        control.Time    // when to try again to transfer leadership while the disk fails
+	resignAt        rules.Time      // when to try again to transfer leadership while the disk fails
 	leaving         bool            // whether the node was asked to leave, and has not been asked to join since
 	stopping        atomic.Bool     // whether the daemon is shutting down
 
@@ -127,13 +131,13 @@ type loop struct {
 
 // pendingOutput is the output of a step that has not been reported yet.
 type pendingOutput struct {
-	*control.HostOutput
-	publishedAt control.Time // when its view was published to readers
+	*protocol.HostOutput
+	publishedAt rules.Time // when its view was published to readers
 }
 
 // input is a message, command or key change that another goroutine passes to the loop.
 type input struct {
-	control.HostInput
+	protocol.HostInput
 	// done receives nil or the reason for a refusal after the step. It must be buffered, and may be nil.
 	done chan<- error
 	keys *keyChange
@@ -143,19 +147,19 @@ type input struct {
 
 // keyChange asks the loop to replace the data plane's keys.
 type keyChange struct {
-	keys *dataplane.Keys
+	keys *wire.Keys
 	done chan<- error // receives the result; must be buffered
 }
 
-func newLoop(h host, p dataplane.Plane, fx effects) *loop {
+func newLoop(h host, p plane.Plane, fx effects) *loop {
 	l := &loop{host: h, plane: p, effects: fx, inbox: make(chan *input, inboxMax), maxSleep: time.Second, reportDelay: singleGroupReportDelay}
-	l.tallies[0] = new(control.Tally)
+	l.tallies[0] = new(rules.Tally)
 	l.disk.write, l.disk.wake = fx.writeRecord, p.Interrupt
 	return l
 }
 
 // electionProbes returns the probes of the current state machine, which leaveAsPrevious may have replaced.
-func (l *loop) electionProbes() []control.Outgoing { return l.host.ElectionProbes() }
+func (l *loop) electionProbes() []rules.Outgoing { return l.host.ElectionProbes() }
 
 // offer queues an input for the loop, or returns errBusy. Any goroutine may call it.
 func (l *loop) offer(in input) error {
@@ -186,7 +190,7 @@ func (l *loop) demote(names []string) {
 }
 
 // setKeys replaces the data plane's keys. Any goroutine may call it.
-func (l *loop) setKeys(ctx context.Context, keys *dataplane.Keys) error {
+func (l *loop) setKeys(ctx context.Context, keys *wire.Keys) error {
 	done := make(chan error, 1)
 	if err := l.offer(input{keys: &keyChange{keys, done}}); err != nil {
 		return err
@@ -225,7 +229,7 @@ func (l *loop) stopWaitingOn(ctx context.Context) (stop func() bool) {
 }
 
 // resign transfers leadership to another node if possible. It is used at shutdown and when the disk fails.
-func (l *loop) resign() error { return l.runCommand(control.OrderResign, "") }
+func (l *loop) resign() error { return l.runCommand(protocol.OrderResign, "") }
 
 // iterate waits for a wake-up or a deadline, runs one step and performs its results.
 func (l *loop) iterate() error {
@@ -241,7 +245,7 @@ func (l *loop) iterate() error {
 	default:
 	}
 	wakes.Join(&l.deferredWakes)
-	l.deferredWakes = dataplane.Wakes{}
+	l.deferredWakes = plane.Wakes{}
 	in.Wakes, in.Sent, in.Answered = wakes, l.sentAt, l.probeAnswers.take()
 	if l.unsaved, err = l.checkDisk(); err != nil {
 		return err
@@ -297,13 +301,13 @@ func (l *loop) iterate() error {
 }
 
 // step runs one step of the protocol and performs its urgent results. It queues the rest for report.
-func (l *loop) step(now control.Time, in control.HostInput) (*control.HostOutput, error) {
+func (l *loop) step(now rules.Time, in protocol.HostInput) (*protocol.HostOutput, error) {
 	in.Registers, in.Tallies = &l.registers, &l.tallies
 	if in.Message != nil {
 		l.effects.observe(in.Message)
 	}
-	if in.Order == control.OrderLeave || in.Order == control.OrderJoin {
-		l.leaving = in.Order == control.OrderLeave
+	if in.Order == protocol.OrderLeave || in.Order == protocol.OrderJoin {
+		l.leaving = in.Order == protocol.OrderLeave
 	}
 	out := l.host.Step(now, in)
 	l.counts.steps.Add(1)
@@ -317,12 +321,12 @@ func (l *loop) step(now control.Time, in control.HostInput) (*control.HostOutput
 
 // refusal returns the reason why the protocol refused OrderRecover or OrderAbandon. It returns nil if the protocol
 // accepted the command, and for all other commands.
-func refusal(o control.Order, events []control.Event) error {
-	if o != control.OrderRecover && o != control.OrderAbandon {
+func refusal(o protocol.Order, events []protocol.Event) error {
+	if o != protocol.OrderRecover && o != protocol.OrderAbandon {
 		return nil
 	}
 	for i := range events {
-		if e := &events[i]; e.Kind == control.EventRefused {
+		if e := &events[i]; e.Kind == protocol.EventRefused {
 			return errors.New(e.Why)
 		}
 	}
@@ -332,15 +336,15 @@ func refusal(o control.Order, events []control.Event) error {
 // readRegisters copies the registers from the data plane, and the tallies of the levels at which this node votes. A
 // tally is large and few nodes vote above level 0, so those tallies are allocated on demand.
 func (l *loop) readRegisters() {
-	for p := range control.Place(control.Places) {
+	for p := range rules.Place(rules.Places) {
 		level := p.Level()
-		var t *control.Tally
+		var t *rules.Tally
 		if p.Votes() {
 			t = l.tallies[level]
 		}
 		l.plane.Snapshot(p, &l.registers[p], t, l.host.Watch(level))
-		if p.Votes() && t == nil && l.registers[p].State != control.RegisterVacant {
-			l.tallies[level] = new(control.Tally)
+		if p.Votes() && t == nil && l.registers[p].State != rules.RegisterVacant {
+			l.tallies[level] = new(rules.Tally)
 			l.plane.Snapshot(p, &l.registers[p], l.tallies[level], l.host.Watch(level))
 		}
 	}
@@ -348,7 +352,7 @@ func (l *loop) readRegisters() {
 
 // deadline returns the time of the next iteration if no wake-up comes first. The loop wakes to report that a lease has
 // begun, or has expired after the leader fell silent. It does not wake while the kernel keeps extending the lease.
-func (l *loop) deadline() control.Time {
+func (l *loop) deadline() rules.Time {
 	if len(l.inbox) > 0 || l.deferredWakes.Any() || l.probeAnswers.any() {
 		return 0
 	}
@@ -366,7 +370,7 @@ func (l *loop) deadline() control.Time {
 		return min(at, l.reportAt)
 	}
 	r := &l.registers[0]
-	if r.State != control.RegisterMember || r.BeatAt == 0 {
+	if r.State != rules.RegisterMember || r.BeatAt == 0 {
 		return at
 	}
 	now := l.plane.Now()
@@ -381,18 +385,18 @@ func (l *loop) deadline() control.Time {
 
 // perform executes the output of a step. After an error the remaining actions are skipped, so a register may differ
 // from what the protocol assumes. Only a restart makes them consistent again.
-func (l *loop) perform(out control.HostOutput) error { return control.Carry(&out, l) }
+func (l *loop) perform(out protocol.HostOutput) error { return control.Carry(&out, l) }
 
 var _ control.Driver = (*loop)(nil)
 
 // Write implements control.Driver. It queues the founder's record for the disk.
-func (l *loop) Write(r *control.InstanceRecord) { l.disk.put(r) }
+func (l *loop) Write(r *record.InstanceRecord) { l.disk.put(r) }
 
 // Written implements control.Driver. It waits until all records are on disk.
 func (l *loop) Written() error { return l.awaitDisk() }
 
 // Hold implements control.Driver. It passes the rosters of one membership to the data plane and the effects.
-func (l *loop) Hold(held control.PlaceRosters) error {
+func (l *loop) Hold(held protocol.PlaceRosters) error {
 	if level := held.Place.Level(); held.Place.Votes() {
 		if err := l.plane.Name(level, held.Rosters[0]); err != nil {
 			return fmt.Errorf("load the roster of level %d into the data plane: %w", level, err)
@@ -403,7 +407,7 @@ func (l *loop) Hold(held control.PlaceRosters) error {
 }
 
 // Command implements control.Driver.
-func (l *loop) Command(c control.Command) error {
+func (l *loop) Command(c rules.Command) error {
 	if err := l.plane.Apply(c); err != nil {
 		return fmt.Errorf("apply command %d to register %d: %w", c.Kind, c.Place(), err)
 	}
@@ -411,7 +415,7 @@ func (l *loop) Command(c control.Command) error {
 }
 
 // Send implements control.Driver. A frame that cannot be sent is treated like one that the network lost.
-func (l *loop) Send(frames []control.Outgoing) error {
+func (l *loop) Send(frames []rules.Outgoing) error {
 	l.lastSendErr = l.plane.Send(frames)
 	l.sentAt = l.plane.Now()
 	l.counts.frames.Add(uint64(len(frames)))
@@ -419,7 +423,7 @@ func (l *loop) Send(frames []control.Outgoing) error {
 }
 
 // Message implements control.Driver.
-func (l *loop) Message(m control.Envelope) error {
+func (l *loop) Message(m protocol.Envelope) error {
 	l.effects.send(m)
 	l.counts.messages.Add(1)
 	return nil
@@ -432,7 +436,7 @@ func (l *loop) Knock(addresses []string) error {
 }
 
 // Publish implements control.Driver. It only flushes the messages and publishes the view; report does the rest later.
-func (l *loop) Publish(out *control.HostOutput) error {
+func (l *loop) Publish(out *protocol.HostOutput) error {
 	l.effects.flush()
 	l.noteSendError(cmp.Or(l.lastSendErr, l.plane.Trouble()))
 	if out.Departures != nil {
@@ -565,7 +569,7 @@ func (l *loop) reportOutput(out *pendingOutput) {
 	l.effects.afterInstall(out.HostOutput)
 	for i := range out.Events {
 		e := &out.Events[i]
-		if out.View != nil && e.Kind == control.EventInstalled && e.Level == out.View.Top.Level {
+		if out.View != nil && e.Kind == protocol.EventInstalled && e.Level == out.View.Top.Level {
 			e.Install = out.publishedAt
 		}
 		l.effects.event(e, hashOf(out.HostOutput, e))
@@ -573,9 +577,9 @@ func (l *loop) reportOutput(out *pendingOutput) {
 }
 
 // hashOf returns the hash of the view that an event reports as installed, or 0 for other events.
-func hashOf(out *control.HostOutput, e *control.Event) uint64 {
+func hashOf(out *protocol.HostOutput, e *protocol.Event) uint64 {
 	switch {
-	case e.Kind != control.EventInstalled:
+	case e.Kind != protocol.EventInstalled:
 	case out.View != nil && e.Level == out.View.Top.Level:
 		return out.View.Hash()
 	case out.Group != nil && e.Level == 0:
@@ -586,7 +590,7 @@ func hashOf(out *control.HostOutput, e *control.Event) uint64 {
 
 // updateSnapshot publishes the node's state for the API and the data plane. It does so if something has changed, and
 // otherwise once per tick.
-func (l *loop) updateSnapshot(now control.Time) {
+func (l *loop) updateSnapshot(now rules.Time) {
 	if valid := l.registers[0].Valid(now); valid != l.valid {
 		l.valid, l.changed = valid, true
 		l.effects.reportValidity(valid)
@@ -614,7 +618,7 @@ func (l *loop) updateSnapshot(now control.Time) {
 }
 
 // tick runs the periodic work, once per maxSleep, or sooner if that moves it into a window.
-func (l *loop) tick(now control.Time) {
+func (l *loop) tick(now rules.Time) {
 	if !now.Before(l.nextTick) {
 		now = l.plane.Now()
 		l.clock.Follow(&l.registers[0], now)

@@ -12,7 +12,7 @@ import (
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 
 	"rollcall/cmd/internal/host/sdnotify"
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // notifier sends readiness, status and watchdog notifications to systemd, if systemd started the daemon. Only run
@@ -122,7 +122,7 @@ func startupTicker() (due <-chan time.Time, stop func()) {
 // maxSleepFor returns the longest time that an idle loop may sleep. After that it must show that it is alive, and poll
 // for changes that cause no event. The result is at most half of the watchdog timeout.
 func maxSleepFor(grace, watchdog time.Duration) time.Duration {
-	if sleep := control.Nap(grace); watchdog == 0 || sleep < watchdog/2 {
+	if sleep := protocol.Nap(grace); watchdog == 0 || sleep < watchdog/2 {
 		return sleep
 	}
 	return watchdog / 2

@@ -14,8 +14,10 @@ import (
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
 	"rollcall/view/publish"
 )
 
@@ -23,7 +25,7 @@ import (
 // failure it can safely wait and retry.
 type resources struct {
 	listeners *listeners
-	plane     dataplane.Plane
+	plane     plane.Plane
 	// diskFull is set if there was no space for the founder's record. The daemon starts anyway and retries the write.
 	diskFull bool
 }
@@ -57,7 +59,7 @@ func (p *plan) open() error {
 		return err
 	}
 	l.close()
-	if missingKey := (*dataplane.KeySignsError)(nil); errors.As(err, &missingKey) {
+	if missingKey := (*wire.KeySignsError)(nil); errors.As(err, &missingKey) {
 		return key.MissingSigningKeyError(p.cfg.KeyFile, missingKey.ID)
 	}
 	return err
@@ -113,7 +115,7 @@ func (p *plan) listen() (_ *listeners, err error) {
 		}
 	}()
 	devices := config.Devices(p.options.Rails)
-	if p.args.isPrivate && p.cfg.Attach == dataplane.AttachSocket { // It attaches nothing, and has its own ports.
+	if p.args.isPrivate && p.cfg.Attach == plane.AttachSocket { // It attaches nothing, and has its own ports.
 		devices, l.isAlone = nil, false
 	}
 	for _, name := range devices {
@@ -189,12 +191,12 @@ func lockStateDir(dir string) (io.Closer, error) {
 // restoreRosters loads the saved rosters into a data plane that was adopted from a previous daemon. It skips a roster
 // that does not match the register, because an outdated one would map slots to the wrong nodes. The protocol then
 // fetches the current roster.
-func restoreRosters(plane dataplane.Plane, held *[control.Places][]*control.Roster) error {
+func restoreRosters(plane plane.Plane, held *[rules.Places][]*rules.Roster) error {
 	for p, rosters := range held {
-		place := control.Place(p)
-		var r control.Register
-		plane.Snapshot(place, &r, nil, control.Bitmap{})
-		if !place.Votes() || len(rosters) == 0 || r.State == control.RegisterVacant || rosters[0].Version() != r.Rosters[0] {
+		place := rules.Place(p)
+		var r rules.Register
+		plane.Snapshot(place, &r, nil, rules.Bitmap{})
+		if !place.Votes() || len(rosters) == 0 || r.State == rules.RegisterVacant || rosters[0].Version() != r.Rosters[0] {
 			continue
 		}
 		if err := plane.Name(place.Level(), rosters[0]); err != nil {

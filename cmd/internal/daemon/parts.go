@@ -10,8 +10,8 @@ import (
 	"rollcall/cmd/internal/health/diagnosis"
 	"rollcall/cmd/internal/health/hostcheck"
 	"rollcall/cmd/internal/vm/hosting"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/dataplane/plane"
 	"rollcall/view/publish"
 )
 
@@ -39,8 +39,8 @@ func becomeWorkerOfPart() { hostcheck.BecomeWorker() }
 // newHosting returns the daemon's part in running VMs.
 func (d *daemon) newHosting(surveyor *survey.Survey) *hosting.Hosting {
 	usesKernel := func() bool { return d.plane.Describe().Plane == "kernel" }
-	h := hosting.New(surveyor, usesKernel, func(in control.HostInput) error { return d.loop.offer(input{HostInput: in}) })
-	h.OnEvent = func(e *control.Event) {
+	h := hosting.New(surveyor, usesKernel, func(in protocol.HostInput) error { return d.loop.offer(input{HostInput: in}) })
+	h.OnEvent = func(e *protocol.Event) {
 		e.At = d.state.Now()
 		d.event(e, 0)
 	}
@@ -62,9 +62,9 @@ func (d *daemon) newDiagnosis() (*diagnosis.Service, error) {
 	d.frameKeys.Store(options.Keys)
 	return diagnosis.New(diagnosis.Options{
 		State: d.state, Transport: diagnosis.Client{Sender: d.sender}, Clock: d.clock, Log: d.log,
-		Plane:        func() dataplane.Options { return d.withCurrentValues(options) },
-		Refresh:      func(ctx context.Context) error { return d.Order(ctx, publish.Order{}, control.HostInput{}) },
-		Rails:        func() []dataplane.OnRail { return d.plane.Describe().Rails },
+		Plane:        func() plane.Options { return d.withCurrentValues(options) },
+		Refresh:      func(ctx context.Context) error { return d.Order(ctx, publish.Order{}, protocol.HostInput{}) },
+		Rails:        func() []plane.OnRail { return d.plane.Describe().Rails },
 		Accepted:     func() uint64 { return d.server.Connections() },
 		IsUnreached:  func() bool { return d.warnings.inboundFailure(d.plan.cfg.GracePeriod) != "" },
 		IsAnnounced:  d.isAnnounced,
@@ -77,7 +77,7 @@ func (d *daemon) newDiagnosis() (*diagnosis.Service, error) {
 }
 
 // withCurrentValues returns the data plane's options with the keys, interfaces and addresses that it uses now.
-func (d *daemon) withCurrentValues(o dataplane.Options) dataplane.Options {
+func (d *daemon) withCurrentValues(o plane.Options) plane.Options {
 	o.Keys, o.Rails = d.frameKeys.Load(), slices.Clone(o.Rails)
 	for i, rail := range d.plane.Describe().Rails {
 		o.Rails[i].Interface, o.Rails[i].Address = rail.Interface, rail.At.UDP.Addr()

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 )
 
 // warmInterval is how often the successors of a leader probe their group. It is far below the 60 s after which IPoIB
@@ -25,23 +25,23 @@ const warmCheck = time.Second
 // Two kinds of traffic can still wait for a path: a heartbeat that a member forwards to another member for the first
 // time, and the root's TCP probes to the members of another group.
 type pathWarmer struct {
-	probes func() []control.Outgoing // returns control.Host.ElectionProbes
-	send   func([]control.Outgoing) error
+	probes func() []rules.Outgoing // returns control.Host.ElectionProbes
+	send   func([]rules.Outgoing) error
 
-	sent   []control.Outgoing // the last probes
-	sentAt control.Time
-	roster [control.Places]uint64 // the roster versions when they were sent
+	sent   []rules.Outgoing // the last probes
+	sentAt rules.Time
+	roster [rules.Places]uint64 // the roster versions when they were sent
 }
 
 // needsWarmPaths reports whether a rail depends on a subnet manager.
-func needsWarmPaths(rails []dataplane.OnRail) bool {
-	return slices.ContainsFunc(rails, func(r dataplane.OnRail) bool { return r.Layer.SubnetManager })
+func needsWarmPaths(rails []plane.OnRail) bool {
+	return slices.ContainsFunc(rails, func(r plane.OnRail) bool { return r.Layer.SubnetManager })
 }
 
 // warm sends the probes if warmInterval may end before the next call, or if the leader, the members or their addresses
 // have changed.
-func (w *pathWarmer) warm(now control.Time, registers *[control.Places]control.Register) {
-	var roster [control.Places]uint64
+func (w *pathWarmer) warm(now rules.Time, registers *[rules.Places]rules.Register) {
+	var roster [rules.Places]uint64
 	for p := range registers {
 		roster[p] = registers[p].Rosters[0]
 	}

@@ -4,20 +4,19 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
 	"rollcall/dataplane/plane"
 )
 
 func TestPathWarmerProbesPeriodicallyAndAfterChanges(t *testing.T) {
-	var registers [control.Places]control.Register
-	var probe control.Outgoing
+	var registers [rules.Places]rules.Register
+	var probe rules.Outgoing
 	sent := false
 	w := &pathWarmer{
-		probes: func() []control.Outgoing { return []control.Outgoing{probe} },
-		send:   func([]control.Outgoing) error { sent = true; return nil },
+		probes: func() []rules.Outgoing { return []rules.Outgoing{probe} },
+		send:   func([]rules.Outgoing) error { sent = true; return nil },
 	}
-	now := control.Time(time.Hour)
+	now := rules.Time(time.Hour)
 	for _, step := range []struct {
 		name   string
 		change func()
@@ -39,11 +38,11 @@ func TestPathWarmerProbesPeriodicallyAndAfterChanges(t *testing.T) {
 }
 
 func TestOnlyInfiniBandNeedsWarmPaths(t *testing.T) {
-	rails := []dataplane.OnRail{{Absent: true}, {Layer: plane.LinkLayer{Ethernet: true}}}
+	rails := []plane.OnRail{{Absent: true}, {Layer: plane.LinkLayer{Ethernet: true}}}
 	if needsWarmPaths(rails) {
 		t.Error("a node without InfiniBand would send probes")
 	}
-	if rails[0] = (dataplane.OnRail{Layer: plane.LinkLayer{SubnetManager: true}}); !needsWarmPaths(rails) {
+	if rails[0] = (plane.OnRail{Layer: plane.LinkLayer{SubnetManager: true}}); !needsWarmPaths(rails) {
 		t.Error("a node whose InfiniBand rail has appeared would send no probes")
 	}
 }

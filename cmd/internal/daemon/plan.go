@@ -11,8 +11,10 @@ import (
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
 )
 
 // plan holds everything that is derived from the configuration before the daemon starts.
@@ -20,8 +22,8 @@ type plan struct {
 	cfg          *config.Config
 	keys         key.Ring
 	identity     *rpc.Identity
-	options      dataplane.Options
-	control      control.HostConfig
+	options      plane.Options
+	control      protocol.HostConfig
 	isFounder    bool             // whether the file or the cluster's list names this node as a founder
 	rpcAddresses []string         // the addresses at which the daemon first listens for RPCs
 	maxSleep     time.Duration    // the longest time that the idle loop sleeps
@@ -32,7 +34,7 @@ type plan struct {
 
 // prepare reads the files that the configuration names, and builds the plan. It changes nothing and takes no lock,
 // so it reads state_dir only to check the record and to choose among the host's addresses. If only an interface or its
-// address is missing, the error is a dataplane.MissingError.
+// address is missing, the error is a plane.MissingError.
 func prepare(cfg *config.Config) (*plan, error) {
 	ring, err := key.Load(cfg.KeyFile)
 	if err != nil {
@@ -47,13 +49,13 @@ func prepare(cfg *config.Config) (*plan, error) {
 		return nil, err
 	}
 	sleep := maxSleepFor(cfg.AgentGrace, watchdog())
-	p := &plan{cfg: cfg, keys: ring, identity: identity, maxSleep: sleep, options: dataplane.Options{
-		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Rails: rails(cfg, statedir.LoadCache(cfg).Held[0]),
+	p := &plan{cfg: cfg, keys: ring, identity: identity, maxSleep: sleep, options: plane.Options{
+		Cluster: cfg.Cluster, ClusterID: wire.ClusterID(cfg.Cluster), Rails: rails(cfg, statedir.LoadCache(cfg).Held[0]),
 		Port: cfg.Port, EtherType: cfg.EtherType, DSCP: int(cfg.DSCP),
 		Transport: cfg.Transport, Attach: cfg.Attach, Keys: frames, PinDir: cfg.PinDir, Registers: config.Registers(cfg.Socket),
 		Pacer: cfg.Pacer, Interval: cfg.Interval, Routed: len(cfg.Groups) > 1, Nap: sleep, RunsVMs: cfg.VirtualHost(),
 	}}
-	own, err := dataplane.LocalEndpoints(p.options)
+	own, err := plane.LocalEndpoints(p.options)
 	if err != nil {
 		return nil, err
 	}
@@ -63,13 +65,13 @@ func prepare(cfg *config.Config) (*plan, error) {
 	}
 	p.options.ViewSize = viewSize(cfg)
 	// The addressTracker adds the addresses of the legs, which the data plane reports.
-	p.rpcAddresses = daemonAddresses(cfg, &control.Peer{RPC: rpc.String(), Rails: own}, nil)
+	p.rpcAddresses = daemonAddresses(cfg, &rules.Peer{RPC: rpc.String(), Rails: own}, nil)
 	for i, r := range p.options.Rails { // If an absent rail returns with its usual address, peers can use it immediately.
-		if usual := cmp.Or(r.Address, r.Known); own[i] == (control.Endpoint{}) && usual.IsValid() && p.options.Transport == dataplane.TransportUDP {
+		if usual := cmp.Or(r.Address, r.Known); own[i] == (rules.Endpoint{}) && usual.IsValid() && p.options.Transport == plane.TransportUDP {
 			own[i].UDP = netip.AddrPortFrom(usual, cfg.Port)
 		}
 	}
-	p.control = hostConfig(cfg, control.Peer{Name: cfg.Node, RPC: rpc.String(), Rails: own})
+	p.control = hostConfig(cfg, rules.Peer{Name: cfg.Node, RPC: rpc.String(), Rails: own})
 	if p.isFounder, err = statedir.Recall(cfg, &p.control); err != nil {
 		return nil, err
 	}
@@ -77,13 +79,13 @@ func prepare(cfg *config.Config) (*plan, error) {
 }
 
 // rpcAddress returns the address at which peers reach this daemon.
-func rpcAddress(cfg *config.Config, own []control.Endpoint) (netip.AddrPort, error) {
+func rpcAddress(cfg *config.Config, own []rules.Endpoint) (netip.AddrPort, error) {
 	rpc := cfg.RPC
 	if !rpc.Addr().IsValid() {
-		rpc = netip.AddrPortFrom(dataplane.FirstEndpoint(own).UDP.Addr(), rpc.Port())
+		rpc = netip.AddrPortFrom(plane.FirstEndpoint(own).UDP.Addr(), rpc.Port())
 	}
 	if !rpc.Addr().IsValid() {
-		return rpc, &dataplane.MissingError{
+		return rpc, &plane.MissingError{
 			What:   fmt.Sprintf("interface %s has no address for RPCs between daemons", cfg.Interfaces[0]),
 			Remedy: "assign one, or set rpc to an address of this host",
 		}
@@ -92,13 +94,13 @@ func rpcAddress(cfg *config.Config, own []control.Endpoint) (netip.AddrPort, err
 }
 
 // hostConfig converts the configuration to the form that package control uses.
-func hostConfig(cfg *config.Config, self control.Peer) (h control.HostConfig) {
+func hostConfig(cfg *config.Config, self rules.Peer) (h protocol.HostConfig) {
 	group := cfg.OwnGroup()
 	if len(cfg.Groups) > 1 {
 		h.Top = 1
 	}
-	h.Config = control.Config{
-		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Group: group.ID, Allowed: group.Nodes, Self: self,
+	h.Config = protocol.Config{
+		Cluster: cfg.Cluster, ClusterID: wire.ClusterID(cfg.Cluster), Group: group.ID, Allowed: group.Nodes, Self: self,
 		Interval: cfg.Interval, Rounds: cfg.Rounds, JoinWindow: cfg.JoinWindow, FoundWait: cfg.FoundWait,
 		AgentGrace: cfg.AgentGrace, RemoveStale: cfg.OnStale == "remove", Quarantine: cfg.Quarantine,
 		Prefer: cfg.Prefer, Avoid: cfg.Avoid, Founders: cfg.Founders, Contacts: cfg.ContactsOf(self.RPC), WriteBehind: true,

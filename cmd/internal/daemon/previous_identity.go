@@ -10,21 +10,23 @@ import (
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 )
 
 // previousIdentity is the node that the kernel's pinned state describes, if it differs from the configuration in name,
 // group or number of levels. The node must leave under that identity. Otherwise its peers would keep a member that no
 // daemon serves.
 type previousIdentity struct {
-	control.HostConfig
+	protocol.HostConfig
 	why string // how the configuration differs
 }
 
 // joinedAs returns the roster entry that belongs to the register, or nil if none of the rosters has it.
-func joinedAs(rosters []*control.Roster, r *control.Register) *control.Peer {
+func joinedAs(rosters []*rules.Roster, r *rules.Register) *rules.Peer {
 	for _, roster := range rosters {
-		if entry := roster.At(r.Slot); r.State != control.RegisterVacant && entry != nil && entry.Incarnation == r.Incarnation {
+		if entry := roster.At(r.Slot); r.State != rules.RegisterVacant && entry != nil && entry.Incarnation == r.Incarnation {
 			return &entry.Peer
 		}
 	}
@@ -32,10 +34,10 @@ func joinedAs(rosters []*control.Roster, r *control.Register) *control.Peer {
 }
 
 // findPreviousIdentity compares the kernel's state with the configuration. It returns nil if they match.
-func (p *plan) findPreviousIdentity(plane dataplane.Plane) *previousIdentity {
-	var r control.Register
-	plane.Snapshot(0, &r, nil, control.Bitmap{})
-	if r.State == control.RegisterVacant {
+func (p *plan) findPreviousIdentity(plane plane.Plane) *previousIdentity {
+	var r rules.Register
+	plane.Snapshot(0, &r, nil, rules.Bitmap{})
+	if r.State == rules.RegisterVacant {
 		return nil
 	}
 	previous := &previousIdentity{HostConfig: p.control}
@@ -43,7 +45,7 @@ func (p *plan) findPreviousIdentity(plane dataplane.Plane) *previousIdentity {
 	if self := joinedAs(p.control.Held[0], &r); self != nil {
 		previous.Self = *self
 	}
-	single := r.UpperUntil == control.MaxTime
+	single := r.UpperUntil == rules.MaxTime
 	switch node := p.control.Self.Name; {
 	case previous.Self.Name != node:
 		previous.why = fmt.Sprintf("the configuration renamed it from %[2]s to %[1]s", node, previous.Self.Name)
@@ -66,7 +68,7 @@ func (p *plan) findPreviousIdentity(plane dataplane.Plane) *previousIdentity {
 // checkNameConflict returns an error if the configuration renames this host to the name of another member. That happens
 // if a file that sets `node` is copied to all hosts. Without the check, they would all leave the cluster and try to
 // rejoin as the same node.
-func (p *plan) checkNameConflict(plane dataplane.Plane) error {
+func (p *plan) checkNameConflict(plane plane.Plane) error {
 	previous, self := p.findPreviousIdentity(plane), &p.control.Self
 	if previous == nil || previous.Self.Name == self.Name {
 		return nil
@@ -127,8 +129,8 @@ const (
 // messages, because those are addressed to its configured identity.
 func (l *loop) leaveGracefully(why string, limit time.Duration) error {
 	end := l.plane.Now().Add(limit)
-	isHeld := func(r control.Register) bool { return r.State != control.RegisterVacant }
-	for in := (control.HostInput{Order: control.OrderLeave}); ; {
+	isHeld := func(r rules.Register) bool { return r.State != rules.RegisterVacant }
+	for in := (protocol.HostInput{Order: protocol.OrderLeave}); ; {
 		if err := l.runStep(in, why); err != nil {
 			return err
 		}
@@ -142,6 +144,6 @@ func (l *loop) leaveGracefully(why string, limit time.Duration) error {
 		if err != nil {
 			return err
 		}
-		in = control.HostInput{Wakes: wakes, Sent: l.sentAt, Answered: l.probeAnswers.take()}
+		in = protocol.HostInput{Wakes: wakes, Sent: l.sentAt, Answered: l.probeAnswers.take()}
 	}
 }

@@ -6,18 +6,18 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/control"
+	"rollcall/control/record"
 )
 
 // recordWriter writes the founder's record in the background, so that the loop does not block. If several records are
 // pending it writes only the newest, which supersedes the others. It retries until the write succeeds.
 type recordWriter struct {
-	write func(*control.InstanceRecord) error // returns when the record is on disk
-	wake  func()                              // called after each failure, and when nothing is left to write
+	write func(*record.InstanceRecord) error // returns when the record is on disk
+	wake  func()                             // called after each failure, and when nothing is left to write
 
 	mu      sync.Mutex
-	next    *control.InstanceRecord // the record to write next, if any
-	since   time.Time               // when the disk fell behind the loop; zero if it is up to date
+	next    *record.InstanceRecord // the record to write next, if any
+	since   time.Time              // when the disk fell behind the loop; zero if it is up to date
 	writing bool
 	err     error // the error of the last attempt
 }
@@ -31,7 +31,7 @@ const (
 )
 
 // put queues a record. Writing begins with the next call of start.
-func (w *recordWriter) put(r *control.InstanceRecord) {
+func (w *recordWriter) put(r *record.InstanceRecord) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.next = r

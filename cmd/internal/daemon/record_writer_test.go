@@ -12,19 +12,21 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/must"
 )
 
 // Actions that depend on the record wait until it is on disk. Wake-ups from the data plane during that wait are not
 // lost.
 func TestLoopServesWhileDiskIsBusy(t *testing.T) {
-	s := &fakeNode{disk: make(chan struct{}), out: control.HostOutput{
-		Record: &control.InstanceRecord{}, RecordFirst: true, Messages: []control.Envelope{{To: "a"}},
+	s := &fakeNode{disk: make(chan struct{}), out: protocol.HostOutput{
+		Record: &record.InstanceRecord{}, RecordFirst: true, Messages: []protocol.Envelope{{To: "a"}},
 	}}
 	l := newLoop(s, s, s)
-	s.wake[0] = control.WakeQuorum
+	s.wake[0] = rules.WakeQuorum
 	must.Do(t, l.iterate())
 	if want := []string{"record", "message to a", "show"}; !cmp.Equal(s.trace, want) {
 		t.Errorf("performed %v, want %v", s.trace, want)
@@ -32,10 +34,10 @@ func TestLoopServesWhileDiskIsBusy(t *testing.T) {
 	if s.waits < 4 {
 		t.Errorf("waited %d times, want once for the iteration and three times for the disk", s.waits)
 	}
-	s.wake = dataplane.Wakes{}
+	s.wake = plane.Wakes{}
 	must.Do(t, l.iterate())
-	if got := s.steps[1]; got.Wakes[0] != control.WakeQuorum || got.Unsaved {
-		t.Errorf("the next step was woken by %v, want %v; unsaved %v", got.Wakes[0], control.WakeQuorum, got.Unsaved)
+	if got := s.steps[1]; got.Wakes[0] != rules.WakeQuorum || got.Unsaved {
+		t.Errorf("the next step was woken by %v, want %v; unsaved %v", got.Wakes[0], rules.WakeQuorum, got.Unsaved)
 	}
 }
 
@@ -47,19 +49,19 @@ func TestLoopDoesNotWaitForDisk(t *testing.T) {
 		var written []uint32
 		s := &fakeNode{}
 		l := newLoop(s, s, s)
-		l.disk.write = func(r *control.InstanceRecord) error {
+		l.disk.write = func(r *record.InstanceRecord) error {
 			<-disk
 			written = append(written, r.Instance)
 			return nil
 		}
-		turn := func(out control.HostOutput) control.HostInput {
+		turn := func(out protocol.HostOutput) protocol.HostInput {
 			t.Helper()
 			s.out = out
 			must.Do(t, l.iterate())
 			return s.steps[len(s.steps)-1]
 		}
 		for i := range uint32(3) {
-			in := turn(control.HostOutput{Record: &control.InstanceRecord{Instance: i}, Messages: []control.Envelope{{To: "a"}}})
+			in := turn(protocol.HostOutput{Record: &record.InstanceRecord{Instance: i}, Messages: []protocol.Envelope{{To: "a"}}})
 			if in.Unsaved != (i > 0) {
 				t.Errorf("step %d: unsaved %v", i, in.Unsaved)
 			}
@@ -76,7 +78,7 @@ func TestLoopDoesNotWaitForDisk(t *testing.T) {
 		if want := []uint32{0, 2}; !cmp.Equal(written, want) || s.interrupts == 0 {
 			t.Errorf("wrote %v, want %v; %d interrupts", written, want, s.interrupts)
 		}
-		if in := turn(control.HostOutput{}); in.Unsaved {
+		if in := turn(protocol.HostOutput{}); in.Unsaved {
 			t.Error("the input is marked unsaved although all records are on disk")
 		}
 	})
@@ -90,13 +92,13 @@ func TestLoopSurvivesFullDisk(t *testing.T) {
 		var tries atomic.Int32
 		s := &fakeNode{}
 		l := newLoop(s, s, s)
-		l.disk.write = func(*control.InstanceRecord) error {
+		l.disk.write = func(*record.InstanceRecord) error {
 			if tries.Add(1); room.Load() {
 				return nil
 			}
 			return errors.New("no space left")
 		}
-		turn := func(out control.HostOutput, want ...string) {
+		turn := func(out protocol.HostOutput, want ...string) {
 			t.Helper()
 			s.trace, s.out = nil, out
 			must.Do(t, l.iterate())
@@ -104,15 +106,15 @@ func TestLoopSurvivesFullDisk(t *testing.T) {
 				t.Errorf("actions (-want +got):\n%s", diff)
 			}
 		}
-		message := []control.Envelope{{To: "a"}}
-		turn(control.HostOutput{Record: &control.InstanceRecord{}, Messages: message}, "message to a", "show")
+		message := []protocol.Envelope{{To: "a"}}
+		turn(protocol.HostOutput{Record: &record.InstanceRecord{}, Messages: message}, "message to a", "show")
 		synctest.Wait()
 		s.steps = nil
-		turn(control.HostOutput{}, "disk error true")
-		if len(s.steps) != 2 || s.steps[0].Order != control.OrderResign || !s.steps[0].Unsaved || !s.steps[1].Unsaved {
+		turn(protocol.HostOutput{}, "disk error true")
+		if len(s.steps) != 2 || s.steps[0].Order != protocol.OrderResign || !s.steps[0].Unsaved || !s.steps[1].Unsaved {
 			t.Errorf("ran the steps %+v, want to resign first", s.steps)
 		}
-		turn(control.HostOutput{Messages: message}, "message to a")
+		turn(protocol.HostOutput{Messages: message}, "message to a")
 		if len(s.steps) != 3 {
 			t.Errorf("resigned again immediately: %+v", s.steps)
 		}
@@ -121,7 +123,7 @@ func TestLoopSurvivesFullDisk(t *testing.T) {
 		s.wakeups = make(chan struct{})
 		go func() { s.wakeups <- struct{}{} }() // This ends the iteration's own wait.
 		done := make(chan error)
-		s.trace, s.out = nil, control.HostOutput{Record: &control.InstanceRecord{Instance: 2}, RecordFirst: true, Messages: message}
+		s.trace, s.out = nil, protocol.HostOutput{Record: &record.InstanceRecord{Instance: 2}, RecordFirst: true, Messages: message}
 		go func() { done <- l.iterate() }()
 		time.Sleep(20 * statedir.Retry)
 		synctest.Wait()
@@ -141,9 +143,9 @@ func TestLoopSurvivesFullDisk(t *testing.T) {
 // If the disk is full at shutdown, the loop returns the write error instead of waiting.
 func TestLoopStopsDespiteFullDisk(t *testing.T) {
 	full := errors.New("no space left")
-	s := &fakeNode{out: control.HostOutput{Record: &control.InstanceRecord{}, RecordFirst: true, Messages: []control.Envelope{{To: "a"}}}}
+	s := &fakeNode{out: protocol.HostOutput{Record: &record.InstanceRecord{}, RecordFirst: true, Messages: []protocol.Envelope{{To: "a"}}}}
 	l := newLoop(s, s, s)
-	l.disk.write, l.disk.wake = func(*control.InstanceRecord) error { return full }, func() {}
+	l.disk.write, l.disk.wake = func(*record.InstanceRecord) error { return full }, func() {}
 	ctx, stop := context.WithCancel(t.Context())
 	time.AfterFunc(10*time.Millisecond, stop)
 	if err := l.run(ctx); !errors.Is(err, full) {
@@ -159,7 +161,7 @@ func TestLoopNoticesStuckDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeNode{disk: make(chan struct{})}
 		l := newLoop(s, s, s)
-		l.disk.put(&control.InstanceRecord{})
+		l.disk.put(&record.InstanceRecord{})
 		l.disk.start()
 		for _, want := range []bool{false, true} {
 			if unsaved, diskErr := l.disk.status(); !unsaved || (diskErr != nil) != want {
@@ -168,7 +170,7 @@ func TestLoopNoticesStuckDisk(t *testing.T) {
 			time.Sleep(diskTimeout + 1)
 		}
 		must.Do(t, l.iterate())
-		if want := []string{"disk error true", "show"}; !cmp.Equal(s.trace, want) || s.steps[0].Order != control.OrderResign {
+		if want := []string{"disk error true", "show"}; !cmp.Equal(s.trace, want) || s.steps[0].Order != protocol.OrderResign {
 			t.Errorf("performed %v in the steps %+v, want to resign", s.trace, s.steps)
 		}
 		close(s.disk)
@@ -186,7 +188,7 @@ func TestLoopResignsAtTheEnd(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	must.Do(t, l.run(ctx))
-	if len(s.steps) != 1 || s.steps[0].Order != control.OrderResign || s.waits != 0 {
+	if len(s.steps) != 1 || s.steps[0].Order != protocol.OrderResign || s.waits != 0 {
 		t.Errorf("ran the steps %+v, and waited %d times", s.steps, s.waits)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/host/ports"
 	"rollcall/cmd/internal/host/sdnotify"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 )
 
 // reservePorts reserves the ports of the configuration at path, and passes the reservation to systemd, which keeps it
@@ -17,7 +17,7 @@ func reservePorts(path string, stderr io.Writer) error {
 	if !isService() {
 		return errors.New("--reserve-ports works only in a systemd service; run: systemctl start rollcall-ports")
 	}
-	var tcp, udp uint16 = dataplane.DefaultPort, dataplane.DefaultPort
+	var tcp, udp uint16 = plane.DefaultPort, plane.DefaultPort
 	if cfg, err := config.Inventory(path); err == nil {
 		tcp, udp = cfg.RPC.Port(), cfg.Port
 	} else {

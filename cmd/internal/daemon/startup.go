@@ -18,7 +18,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/api"
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/view/publish"
 )
 
@@ -77,7 +77,7 @@ func (a *arguments) describeChanges(since *config.Config) string {
 // interface, because drivers load late during boot. As a service it waits after any error, such as a missing key file
 // or a port in use, because a restart loop would hide the reason. If it was started by hand, it exits with the error.
 func shouldWait(err error) bool {
-	var missing *dataplane.MissingError
+	var missing *plane.MissingError
 	return errors.As(err, &missing) || isService()
 }
 
@@ -104,7 +104,7 @@ func (a *arguments) awaitPlan(ctx context.Context, hangups <-chan os.Signal) (*p
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	links, err := dataplane.WatchLinks(ctx)
+	links, err := plane.WatchLinks(ctx)
 	if err != nil {
 		return nil, runtimeError{err}
 	}
@@ -229,7 +229,7 @@ func (r *waitReporter) end() {
 
 // brief summarizes an error in one line.
 func brief(err error) string {
-	if missing, ok := errors.AsType[*dataplane.MissingError](err); ok {
+	if missing, ok := errors.AsType[*plane.MissingError](err); ok {
 		return missing.What
 	}
 	first, others, _ := strings.Cut(err.Error(), "\n")
@@ -239,7 +239,7 @@ func brief(err error) string {
 	return first
 }
 
-// changeWatcher reports changes that a waiting daemon may need: files, mounts and the host name. dataplane.WatchLinks
+// changeWatcher reports changes that a waiting daemon may need: files, mounts and the host name. plane.WatchLinks
 // does the same for interfaces.
 type changeWatcher struct {
 	changed chan struct{} // receives a value after each change

@@ -16,7 +16,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/control"
+	"rollcall/control/record"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -276,7 +276,7 @@ func TestRecordIsUsedOnlyUnderLock(t *testing.T) {
 	second, err := prepare(cfg)
 	must.Do(t, err)
 	must.Do(t, first.open())
-	must.Do(t, statedir.OpenFounder(cfg.StateDir, &control.InstanceRecord{Instance: 2}))
+	must.Do(t, statedir.OpenFounder(cfg.StateDir, &record.InstanceRecord{Instance: 2}))
 	checkRecord := func(when string) {
 		t.Helper()
 		if r, err := statedir.LoadRecord(cfg.StateDir); err != nil || r.Instance != 2 {

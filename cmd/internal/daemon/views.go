@@ -11,8 +11,9 @@ import (
 	"rollcall/cmd/internal/daemon/history"
 	"rollcall/cmd/internal/daemon/hooks"
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -27,7 +28,7 @@ type viewPublisher struct {
 	notifier  *notifier
 	records   *history.Records
 	expected  expectations
-	unlisted  control.Bitmap    // the group numbers that the configuration lacks
+	unlisted  rules.Bitmap      // the group numbers that the configuration lacks
 	published []publishedView   // the views that are published but not installed yet, in order
 	last      *view.ClusterView // the view that was published last
 	summary   string            // a one-line description of the last installed view
@@ -54,7 +55,7 @@ func (p *viewPublisher) withdraw() {
 	_ = p.publisher.Publish(nil, 0, registerLayout) // Readers see no view even if this fails.
 }
 
-func (p *viewPublisher) noteLeavers(leavers []control.Leaver) { p.records.NoteLeavers(leavers) }
+func (p *viewPublisher) noteLeavers(leavers []protocol.Leaver) { p.records.NoteLeavers(leavers) }
 
 func (p *viewPublisher) install(v *view.ClusterView) {
 	next := p.published[0]
@@ -99,31 +100,31 @@ func (p *viewPublisher) refresh() {
 func layoutFor(v *view.ClusterView) publish.RegisterLayout {
 	l := registerLayout
 	if v.Top.Level > 0 {
-		l.Committed = uint32(unsafe.Offsetof(control.Register{}.Epoch))
-		l.Digest = uint32(unsafe.Offsetof(control.Register{}.EpochDigest))
+		l.Committed = uint32(unsafe.Offsetof(rules.Register{}.Epoch))
+		l.Digest = uint32(unsafe.Offsetof(rules.Register{}.EpochDigest))
 	}
 	return l
 }
 
 // registerLayout gives readers of the shared view the offsets of the register's lease fields.
 var registerLayout = publish.RegisterLayout{
-	Version:    uint32(unsafe.Offsetof(control.Register{}.Version)),
-	State:      uint32(unsafe.Offsetof(control.Register{}.State)),
-	Instance:   uint32(unsafe.Offsetof(control.Register{}.Instance)),
-	Committed:  uint32(unsafe.Offsetof(control.Register{}.Committed) + unsafe.Offsetof(control.Commit{}.Seq)),
-	Digest:     uint32(unsafe.Offsetof(control.Register{}.Committed) + unsafe.Offsetof(control.Commit{}.Digest)),
-	BeatAt:     uint32(unsafe.Offsetof(control.Register{}.BeatAt)),
-	LeaseUntil: uint32(unsafe.Offsetof(control.Register{}.LeaseUntil)),
-	UpperUntil: uint32(unsafe.Offsetof(control.Register{}.UpperUntil)),
-	Member:     uint32(control.RegisterMember),
+	Version:    uint32(unsafe.Offsetof(rules.Register{}.Version)),
+	State:      uint32(unsafe.Offsetof(rules.Register{}.State)),
+	Instance:   uint32(unsafe.Offsetof(rules.Register{}.Instance)),
+	Committed:  uint32(unsafe.Offsetof(rules.Register{}.Committed) + unsafe.Offsetof(rules.Commit{}.Seq)),
+	Digest:     uint32(unsafe.Offsetof(rules.Register{}.Committed) + unsafe.Offsetof(rules.Commit{}.Digest)),
+	BeatAt:     uint32(unsafe.Offsetof(rules.Register{}.BeatAt)),
+	LeaseUntil: uint32(unsafe.Offsetof(rules.Register{}.LeaseUntil)),
+	UpperUntil: uint32(unsafe.Offsetof(rules.Register{}.UpperUntil)),
+	Member:     uint32(rules.RegisterMember),
 }
 
 // registerPage is a read-only mapping of the register. It lets any goroutine read the current lease, which the kernel
 // extends while the loop sleeps. It is never unmapped, because a request might still be reading it.
 type registerPage struct{ mem []byte }
 
-func openRegister(p dataplane.Pages) (*registerPage, error) {
-	if want := int(unsafe.Sizeof(control.Register{})); p.RegisterSize < want {
+func openRegister(p plane.Pages) (*registerPage, error) {
+	if want := int(unsafe.Sizeof(rules.Register{})); p.RegisterSize < want {
 		return nil, fmt.Errorf("map the register: %d bytes, expected %d", p.RegisterSize, want)
 	}
 	mem, err := unix.Mmap(p.Register, 0, p.RegisterSize, unix.PROT_READ, unix.MAP_SHARED)
@@ -134,7 +135,7 @@ func openRegister(p dataplane.Pages) (*registerPage, error) {
 }
 
 // readerPages returns the data plane's pages that unprivileged readers may map, and the settings that they receive.
-func readerPages(p dataplane.Pages, cfg *config.Config) publish.Pages {
+func readerPages(p plane.Pages, cfg *config.Config) publish.Pages {
 	return publish.Pages{
 		View: p.View, ViewSize: len(p.ViewPage), Register: p.Register, RegisterSize: p.RegisterSize,
 		Node: cfg.Node, GracePeriod: cfg.GracePeriod,
@@ -142,7 +143,7 @@ func readerPages(p dataplane.Pages, cfg *config.Config) publish.Pages {
 }
 
 // read returns a consistent copy of the register.
-func (p *registerPage) read() (r control.Register) {
-	dataplane.ReadRegister(&r, (*control.Register)(unsafe.Pointer(&p.mem[0])))
+func (p *registerPage) read() (r rules.Register) {
+	plane.ReadRegister(&r, (*rules.Register)(unsafe.Pointer(&p.mem[0])))
 	return r
 }

@@ -14,6 +14,8 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -31,7 +33,7 @@ func newLargeCluster(t testing.TB, groups int) *largeCluster {
 	c, cfg := &largeCluster{}, &config.Config{Cluster: "tofu", StateDir: t.TempDir()}
 	for number := range uint16(groups) {
 		g, configured := &view.View{Cluster: "tofu", Group: number}, config.Group{ID: number}
-		for slot := range uint16(control.Slots) {
+		for slot := range uint16(rules.Slots) {
 			name := fmt.Sprintf("nid%03d%03d", number, slot)
 			g.Members, configured.Nodes = append(g.Members, view.Identity{Name: name, Group: number, Slot: slot}), append(configured.Nodes, name)
 		}
@@ -39,7 +41,7 @@ func newLargeCluster(t testing.TB, groups int) *largeCluster {
 	}
 	publisher, err := publish.NewPublisher(make([]byte, viewSize(cfg)))
 	must.Do(t, err)
-	state := &snapshot.State{Config: cfg, Now: func() control.Time { return 0 }}
+	state := &snapshot.State{Config: cfg, Now: func() rules.Time { return 0 }}
 	c.viewPublisher = viewPublisher{
 		log: zerolog.Nop(), state: state, publisher: publisher, notifier: newNotifier(),
 		hooks: hooks.New(hooks.Options{}), records: history.New(&survey.Survey{State: state}, nil, zerolog.Nop()),
@@ -71,8 +73,8 @@ func (c *largeCluster) receive(t testing.TB, delta []byte) {
 	top, err := d.Apply(c.top)
 	must.Do(t, err)
 	changes := control.GroupChanges(c.top, top)
-	e := &control.Event{
-		Kind: control.EventInstalled, Level: 1, From: top.Seq - 1, To: top.Seq,
+	e := &protocol.Event{
+		Kind: protocol.EventInstalled, Level: 1, From: top.Seq - 1, To: top.Seq,
 		Joined: changes.Joined, Removed: changes.Removed, Leader: "root",
 	}
 	v := &view.ClusterView{Cluster: "tofu", Top: top}
@@ -86,7 +88,7 @@ func (c *largeCluster) receive(t testing.TB, delta []byte) {
 // A list of all 63,488 members takes 2 MB, and even one word for each takes 500 kB.
 func TestLostNodeAllocatesLittleInLargestCluster(t *testing.T) {
 	const limit = 128 << 10
-	c := newLargeCluster(t, control.PerBranch)
+	c := newLargeCluster(t, rules.PerBranch)
 	for _, groups := range [][]*view.Group{c.full, c.full[:len(c.full)/2]} { // the second time, half of the nodes are gone
 		c.receive(t, c.delta(groups))
 		for i, next := range [][]*view.Group{withoutFirstNode(groups), groups} {
@@ -105,8 +107,8 @@ func TestLostNodeAllocatesLittleInLargestCluster(t *testing.T) {
 
 // One iteration is the loss of a node or its return.
 func BenchmarkOneNodeChanges(b *testing.B) {
-	for _, groups := range []int{40, control.PerBranch} {
-		b.Run(fmt.Sprint(groups*control.Slots), func(b *testing.B) {
+	for _, groups := range []int{40, rules.PerBranch} {
+		b.Run(fmt.Sprint(groups*rules.Slots), func(b *testing.B) {
 			c := newLargeCluster(b, groups)
 			states := [][]*view.Group{withoutFirstNode(c.full), c.full}
 			b.ReportAllocs()
@@ -123,9 +125,9 @@ func BenchmarkOneNodeChanges(b *testing.B) {
 // clusterOfSize returns the configuration and the view of a cluster whose names have the given length.
 func clusterOfSize(nodes, nameLength int) (*config.Config, *view.ClusterView) {
 	cfg, groups := &config.Config{}, []*view.Group{}
-	for first := 0; first < nodes; first += control.Slots {
+	for first := 0; first < nodes; first += rules.Slots {
 		g, configured := &view.View{Cluster: "tofu", Group: uint16(len(groups))}, config.Group{}
-		for slot := range min(control.Slots, nodes-first) {
+		for slot := range min(rules.Slots, nodes-first) {
 			name := fmt.Sprintf("%0*d", nameLength, first+slot)
 			g.Members = append(g.Members, view.Identity{Name: name, Group: g.Group, Slot: uint16(slot)})
 			configured.Nodes = append(configured.Nodes, name)
@@ -138,9 +140,9 @@ func clusterOfSize(nodes, nameLength int) (*config.Config, *view.ClusterView) {
 // Nodes can join as soon as their leader has the new configuration, so a daemon's own file does not bound the view. The
 // manual promises these numbers.
 func TestViewFitsAfterClusterOutgrowsConfiguration(t *testing.T) {
-	const largest = config.GroupsMax * control.Slots
+	const largest = config.GroupsMax * rules.Slots
 	for _, c := range []struct{ configured, added, nameLength int }{
-		{3, 10_000, 13}, {2048, 10_000, 13}, {3, 3400, control.NameMax}, {10_000, 3400, control.NameMax}, {largest, 0, control.NameMax},
+		{3, 10_000, 13}, {2048, 10_000, 13}, {3, 3400, rules.NameMax}, {10_000, 3400, rules.NameMax}, {largest, 0, rules.NameMax},
 	} {
 		cfg, _ := clusterOfSize(c.configured, c.nameLength)
 		_, v := clusterOfSize(c.configured+c.added, c.nameLength)
@@ -155,7 +157,7 @@ func TestViewFitsAfterClusterOutgrowsConfiguration(t *testing.T) {
 // After mlockall(MCL_FUTURE), the kernel charges a reader for the whole page, and for two pages while it reopens.
 func TestViewPageFitsUsualLimitOnLockedMemory(t *testing.T) {
 	const limit = 8 << 20
-	for nodes, want := range map[int]int{3: limit / 12, 2000: limit / 10, 10_000: limit / 7, config.GroupsMax * control.Slots: limit/2 - 128<<10} {
+	for nodes, want := range map[int]int{3: limit / 12, 2000: limit / 10, 10_000: limit / 7, config.GroupsMax * rules.Slots: limit/2 - 128<<10} {
 		if cfg, _ := clusterOfSize(nodes, 13); viewSize(cfg) > want {
 			t.Errorf("with %d nodes, the page has %d bytes, want at most %d", nodes, viewSize(cfg), want)
 		}

@@ -16,8 +16,8 @@ import (
 	"rollcall/cmd/internal/host/softirqd"
 	"rollcall/cmd/internal/host/trusted"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/view"
 )
 
@@ -54,7 +54,7 @@ func newWarningSet(b *snapshot.State, sender *rpc.Sender, own *scheduler, log ze
 }
 
 // all returns the current warnings of the data plane and of the daemon.
-func (s *warningSet) all(description *dataplane.Description) []string {
+func (s *warningSet) all(description *plane.Description) []string {
 	list := slices.Concat(s.FounderWarnings(), description.Warnings, s.host.warnings(), s.limits.list(),
 		[]string{s.addresses.Text(), s.outdated.Text(), s.permissions.Text(), s.http.Text(), s.leave.unsaved.Text(), s.leave.cloned.Text()},
 		s.unreachableMembers(), []string{s.inboundFailure(unreachableAfter), s.ConfigProblem.Text(), s.StateDirProblem.Text()})
@@ -62,7 +62,7 @@ func (s *warningSet) all(description *dataplane.Description) []string {
 }
 
 // logChanges logs the warnings that have appeared or ended.
-func (s *warningSet) logChanges(description *dataplane.Description) {
+func (s *warningSet) logChanges(description *plane.Description) {
 	s.pacing.update(description, s.Config.Attach)
 	s.logger.update(s.all(description))
 }
@@ -124,7 +124,7 @@ func (s *warningSet) unreachableMembers() (list []string) {
 }
 
 // aliveSince returns when a member of this node's group last became alive, or the zero time if that is unknown.
-func (s *warningSet) aliveSince(e *control.Entry) time.Time {
+func (s *warningSet) aliveSince(e *rules.Entry) time.Time {
 	joinedAt, _ := s.Installed().JoinedAt(view.Identity{Name: e.Name, Group: s.Config.OwnGroup().ID, Slot: e.Slot, Incarnation: e.Incarnation})
 	return s.Host().Since(e.Name, view.Alive, joinedAt)
 }
@@ -155,9 +155,9 @@ type pacingLogger struct {
 	thread bool // whether the fallback to a thread has been logged
 }
 
-func (l *pacingLogger) update(description *dataplane.Description, attach string) {
+func (l *pacingLogger) update(description *plane.Description, attach string) {
 	why := description.Pacing.Refused
-	thread := why != "" && why != dataplane.ByConfiguration && attach != dataplane.AttachSocket
+	thread := why != "" && why != plane.ByConfiguration && attach != plane.AttachSocket
 	switch {
 	case thread == l.thread:
 	case thread:

@@ -17,8 +17,8 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/must"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -125,16 +125,16 @@ func TestPacingChangesAreLogged(t *testing.T) {
 	var log bytes.Buffer
 	logger := pacingLogger{log: zerolog.New(&log)}
 	for _, c := range []struct{ refused, attach, want string }{
-		{"", dataplane.AttachAuto, ""},
-		{dataplane.ByConfiguration, dataplane.AttachAuto, ""},
-		{"the socket plane has no clock", dataplane.AttachSocket, ""},
-		{"no TBF here", dataplane.AttachAuto, `"level":"warn","why":"no TBF here"`},
-		{"no TBF here", dataplane.AttachAuto, ""},
-		{"", dataplane.AttachAuto, `"level":"info"`},
-		{"", dataplane.AttachAuto, ""},
+		{"", plane.AttachAuto, ""},
+		{plane.ByConfiguration, plane.AttachAuto, ""},
+		{"the socket plane has no clock", plane.AttachSocket, ""},
+		{"no TBF here", plane.AttachAuto, `"level":"warn","why":"no TBF here"`},
+		{"no TBF here", plane.AttachAuto, ""},
+		{"", plane.AttachAuto, `"level":"info"`},
+		{"", plane.AttachAuto, ""},
 	} {
 		log.Reset()
-		logger.update(&dataplane.Description{Pacing: dataplane.Pacing{Refused: c.refused}}, c.attach)
+		logger.update(&plane.Description{Pacing: plane.Pacing{Refused: c.refused}}, c.attach)
 		if got := log.String(); !strings.Contains(got, c.want) || (c.want == "") != (got == "") || strings.Count(got, "\n") > 1 {
 			t.Errorf("after %q with attach = %s, the log is %q, want %q", c.refused, c.attach, got, c.want)
 		}
@@ -189,7 +189,7 @@ func TestLeaveStateWriteIsRetried(t *testing.T) {
 
 // Every kind of event has a name and a log message.
 func TestEveryEventHasALogMessage(t *testing.T) {
-	for k := control.EventInstalled; k < control.EventKinds; k++ {
+	for k := protocol.EventInstalled; k < protocol.EventKinds; k++ {
 		if eventMessages[k] == "" || k.String() == "" {
 			t.Errorf("kind %d, %q, is logged as %q", k, k, eventMessages[k])
 		}
@@ -200,7 +200,7 @@ func TestEveryEventHasALogMessage(t *testing.T) {
 func TestLeavingTopLevelIsNotLoggedAsRemoval(t *testing.T) {
 	for level, want := range map[uint8]bool{0: true, 1: false} {
 		var text bytes.Buffer
-		logEvent(zerolog.New(&text), &control.Event{Kind: control.EventRemoved, Level: level}, nil, expectations{})
+		logEvent(zerolog.New(&text), &protocol.Event{Kind: protocol.EventRemoved, Level: level}, nil, expectations{})
 		line := text.String()
 		if strings.Contains(line, "this node was removed") != want || strings.Contains(line, `"level":"warn"`) != want {
 			t.Errorf("level %d: logged %s", level, line)

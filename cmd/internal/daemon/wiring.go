@@ -19,24 +19,27 @@ import (
 	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
 	"rollcall/view/publish"
 )
 
 // newDaemon builds a daemon from a plan whose resources are open, but does not start it. Its background work will run
 // in services, and ends with ctx.
 func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bool, log zerolog.Logger) (*daemon, error) {
-	plane := p.resources.plane
-	page, err := openRegister(plane.Pages())
+	dataPlane := p.resources.plane
+	page, err := openRegister(dataPlane.Pages())
 	if err != nil {
 		return nil, err
 	}
-	publisher, err := publish.NewPublisher(plane.Pages().ViewPage)
+	publisher, err := publish.NewPublisher(dataPlane.Pages().ViewPage)
 	if err != nil {
 		return nil, err
 	}
 	sender := newSender(p, log)
-	state := &snapshot.State{Config: p.cfg, Register: page.read, Now: dataplane.Now}
+	state := &snapshot.State{Config: p.cfg, Register: page.read, Now: plane.Now}
 	surveyor := &survey.Survey{
 		State: state, Settings: sync.OnceValue(p.cfg.Shared), QueryViews: sender.QueryViews, QueryStructure: sender.QueryStructure,
 	}
@@ -56,7 +59,7 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bo
 			}),
 		},
 		cache:       statedir.NewCacheWriter(p.cfg, log, &p.control),
-		plane:       plane,
+		plane:       dataPlane,
 		sender:      sender,
 		instruments: instruments,
 		clock:       clock,
@@ -90,7 +93,7 @@ func newSender(p *plan, log zerolog.Logger) *rpc.Sender {
 	sender.AddPeer(&p.control.Self)
 	sender.SetContacts(p.control.Contacts)
 	for place, rosters := range p.control.Held {
-		sender.SetRosters(control.PlaceRosters{Place: control.Place(place), Rosters: rosters})
+		sender.SetRosters(protocol.PlaceRosters{Place: rules.Place(place), Rosters: rosters})
 	}
 	return sender
 }
@@ -154,7 +157,7 @@ func (d *daemon) setRPCKeys(r key.Ring) error {
 }
 
 // setFrameKeys replaces the keys of the data plane and of the probes.
-func (d *daemon) setFrameKeys(ctx context.Context, keys *dataplane.Keys) error {
+func (d *daemon) setFrameKeys(ctx context.Context, keys *wire.Keys) error {
 	err := d.loop.setKeys(ctx, keys)
 	if err == nil {
 		d.frameKeys.Store(keys)

@@ -6,14 +6,14 @@ import (
 	"errors"
 	"io"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // compressMin is the size in bytes from which a message is compressed. A group state with thousands of names shrinks to
 // a fraction of its size.
 const compressMin = 4 << 10
 
-// errTooLarge reports that a message exceeds control.MessageMax after decompression.
+// errTooLarge reports that a message exceeds protocol.MessageMax after decompression.
 var errTooLarge = errors.New("the decompressed message is too large")
 
 // compress returns body in gzip format if it has at least compressMin bytes, and unchanged otherwise.
@@ -28,13 +28,13 @@ func compress(body []byte) (b []byte, compressed bool) {
 	return out.Bytes(), true
 }
 
-// decompress reverses compress. The reader fails after control.MessageMax bytes, so that a small input cannot expand
+// decompress reverses compress. The reader fails after protocol.MessageMax bytes, so that a small input cannot expand
 // without limit.
 func decompress(r io.Reader, encoding string) io.Reader {
 	if encoding != "gzip" {
 		return r
 	}
-	return &decompressor{from: r, left: control.MessageMax}
+	return &decompressor{from: r, left: protocol.MessageMax}
 }
 
 type decompressor struct {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config/key"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/tests/must"
 )
 
@@ -18,9 +18,9 @@ func BenchmarkCall(b *testing.B) {
 	k := key.Generate()
 	from, to := newTestPeer(b, k, "cn002"), newTestPeer(b, k, "cn001")
 	leave := hello("cn002")
-	leave.Kind = control.MessageLeave
+	leave.Kind = protocol.MessageLeave
 	part := content(1, 1, 1, 0)[0]
-	for i := 0; len(part.Content.Body) < control.PartMax-32; i++ { // names and random incarnations, like a view
+	for i := 0; len(part.Content.Body) < protocol.PartMax-32; i++ { // names and random incarnations, like a view
 		part.Content.Body = fmt.Appendf(part.Content.Body, "cn%05d", i)
 		part.Content.Body = binary.LittleEndian.AppendUint64(part.Content.Body, rand.Uint64())
 	}

@@ -3,7 +3,7 @@
 //
 // # Messages and queries
 //
-// A protocol message is one POST to Path, with a control.Message in JSON as the body. The response only confirms that
+// A protocol message is one POST to Path, with a protocol.Message in JSON as the body. The response only confirms that
 // the message was accepted, except that it may carry the answer to a join request. Any other reply is a separate
 // message in the opposite direction.
 //

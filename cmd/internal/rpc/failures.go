@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // Failing describes a peer that was unreachable or that rejected a message.
@@ -34,7 +34,7 @@ type failureTable struct {
 const (
 	// failingFor counts from the last attempt. It is long because waiting nodes retry rarely.
 	failingFor = 30 * time.Second
-	failingMax = 2 * control.Slots
+	failingMax = 2 * rules.Slots
 )
 
 // clear removes the entry of an address after an RPC has succeeded.

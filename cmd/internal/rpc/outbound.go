@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // idleClass is a class of idle outbound connections with limits of its own, so that it cannot evict the connections of
@@ -20,8 +20,8 @@ const (
 
 // These limits apply to idle connections that are not persistent.
 const (
-	idleClientTimeout = 20 * time.Second  // shorter than any server's idleTimeout
-	idleMax           = 2 * control.Slots // enough for a group and the level above it
+	idleClientTimeout = 20 * time.Second // shorter than any server's idleTimeout
+	idleMax           = 2 * rules.Slots  // enough for a group and the level above it
 	replyIdleMax      = 128
 )
 

@@ -15,7 +15,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config/key"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 )
 
@@ -76,9 +77,9 @@ func TestPriorityHandshakesBypassTheRateLimit(t *testing.T) {
 	k := key.Generate()
 	founder, other := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	founder.SetContacts([]string{"127.0.0.3:7746"})
-	founder.SetRosters(control.PlaceRosters{Rosters: []*control.Roster{{Seats: []control.Entry{{Peer: control.Peer{
+	founder.SetRosters(protocol.PlaceRosters{Rosters: []*rules.Roster{{Seats: []rules.Entry{{Peer: rules.Peer{
 		RPC:   "127.0.0.4:7746",
-		Rails: []control.Endpoint{{UDP: netip.MustParseAddrPort("127.0.0.4:1")}, {UDP: netip.MustParseAddrPort("127.0.0.5:1")}},
+		Rails: []rules.Endpoint{{UDP: netip.MustParseAddrPort("127.0.0.4:1")}, {UDP: netip.MustParseAddrPort("127.0.0.5:1")}},
 	}}}}}})
 	founder.server.rate.exhaust()
 
@@ -87,7 +88,7 @@ func TestPriorityHandshakesBypassTheRateLimit(t *testing.T) {
 		t.Errorf("a waiting node got %v, want a reset that blames neither keys nor clocks", err)
 	}
 	ask := hello("cn002")
-	ask.Kind = control.MessageAsk
+	ask.Kind = protocol.MessageAsk
 	if err := other.call(t.Context(), founder.address, &payload{message: ask}); err != nil {
 		t.Fatalf("a founder at an unknown address: %v", err)
 	}
@@ -98,7 +99,7 @@ func TestPriorityHandshakesBypassTheRateLimit(t *testing.T) {
 		}
 		<-founder.taken
 	}
-	founder.SetRosters(control.PlaceRosters{})
+	founder.SetRosters(protocol.PlaceRosters{})
 	if err := postJoin(releasedClient(t, other.identity, "127.0.0.4"), founder.address); err == nil {
 		t.Error("a former member still has priority")
 	}
@@ -109,7 +110,7 @@ func TestContactConfiguredByNameGetsPriority(t *testing.T) {
 	founder, other := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	founder.server.rate.exhaust()
 	ask := hello("cn001")
-	ask.Kind = control.MessageAsk
+	ask.Kind = protocol.MessageAsk
 	must.Do(t, founder.call(t.Context(), strings.Replace(other.address, "127.0.0.1", "localhost", 1), &payload{message: ask}))
 	must.Do(t, postJoin(releasedClient(t, other.identity, "127.0.0.1"), founder.address))
 }
@@ -169,16 +170,16 @@ func TestHungDestinationsDelayNoOther(t *testing.T) {
 	k := key.Generate()
 	a, b := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	answer := hello("cn001")
-	answer.Kind, answer.Answer = control.MessageAnswer, &control.Answer{Status: control.AnswerIdle}
+	answer.Kind, answer.Answer = protocol.MessageAnswer, &protocol.Answer{Status: protocol.AnswerIdle}
 	leave := hello("cn001")
-	leave.Kind = control.MessageLeave
+	leave.Kind = protocol.MessageLeave
 	const members = 40 // more than the 32 calls that release 0.3 runs at a time
 	hung := hungDaemons(t, members+replyOutboxesMax+20)
 	for i, l := range hung {
 		if i < members {
-			a.Send(control.Envelope{To: l.Addr().String(), Message: leave})
+			a.Send(protocol.Envelope{To: l.Addr().String(), Message: leave})
 		} else {
-			a.Send(control.Envelope{To: l.Addr().String(), Message: answer})
+			a.Send(protocol.Envelope{To: l.Addr().String(), Message: answer})
 		}
 	}
 	a.mu.Lock()
@@ -186,7 +187,7 @@ func TestHungDestinationsDelayNoOther(t *testing.T) {
 		t.Errorf("%d priority and %d reply outboxes, want %d and %d", priority, replies, members, replyOutboxesMax)
 	}
 	a.mu.Unlock()
-	a.Send(control.Envelope{To: b.address, Message: leave})
+	a.Send(protocol.Envelope{To: b.address, Message: leave})
 	must.Await(t, time.Minute, "the healthy daemon has its message", func() bool { return len(b.taken) > 0 })
 	if why, _ := a.LastError(hung[0].Addr().String()); why != "" {
 		t.Errorf("the message arrived only after a call to a hung daemon had ended: %s", why)
@@ -198,7 +199,7 @@ func TestHandshakeEndsWithItsMessage(t *testing.T) {
 	hung := hungDaemons(t, 1)[0]
 	sender := NewSender(identity(t, key.Generate(), "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
-	sender.Send(control.Envelope{To: hung.Addr().String(), Message: hello("cn002")})
+	sender.Send(protocol.Envelope{To: hung.Addr().String(), Message: hello("cn002")})
 	c, err := hung.Accept()
 	must.Do(t, err)
 	defer c.Close()
@@ -213,11 +214,11 @@ func TestHeardDestinationIsCalledImmediately(t *testing.T) {
 	a, b := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	box, _ := a.outboxes.open(a.context, b.address, false)
 	box.failures, box.began = 1, time.Now().Add(time.Hour)
-	a.Send(control.Envelope{To: b.address, Message: hello("cn001")})
+	a.Send(protocol.Envelope{To: b.address, Message: hello("cn001")})
 	if p, wait := a.next(box); p != nil || wait <= 0 {
 		t.Fatal("the message does not wait for the backoff")
 	}
-	a.ReceivedFrom(&control.Peer{RPC: b.address})
+	a.ReceivedFrom(&rules.Peer{RPC: b.address})
 	must.Await(t, time.Minute, "the message has arrived", func() bool { return len(b.taken) > 0 })
 }
 
@@ -226,8 +227,8 @@ func TestJoinIsAnsweredWithoutASecondConnection(t *testing.T) {
 		t.Run(fmt.Sprint("inline=", inline), func(t *testing.T) {
 			k := key.Generate()
 			founder, node := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
-			founder.answers.Store(&control.Message{
-				Kind: control.MessageAnswer, Cluster: "tofu", From: hello("cn001").From, Answer: &control.Answer{Why: "wait"},
+			founder.answers.Store(&protocol.Message{
+				Kind: protocol.MessageAnswer, Cluster: "tofu", From: hello("cn001").From, Answer: &protocol.Answer{Why: "wait"},
 			})
 			want := int64(1) // a released node must be called back
 			if inline {
@@ -235,7 +236,7 @@ func TestJoinIsAnsweredWithoutASecondConnection(t *testing.T) {
 			}
 			m := hello("cn002")
 			m.From.RPC = node.address
-			node.Send(control.Envelope{To: founder.address, Message: m})
+			node.Send(protocol.Envelope{To: founder.address, Message: m})
 			if got := <-node.taken; got.Answer.Why != "wait" || node.accepted.Load() != want {
 				t.Errorf("got %+v over %d new connections, want %d", got.Answer, node.accepted.Load(), want)
 			}
@@ -247,12 +248,12 @@ func TestInlineAnswerIsChecked(t *testing.T) {
 	k := key.Generate()
 	founder, node := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	node.Deliver = node.server.Deliver
-	for name, change := range map[string]func(*control.Message){
-		"another sender":  func(m *control.Message) { m.From.Name = "cn003" },
-		"another cluster": func(m *control.Message) { m.Cluster = "miso" },
-		"invalid":         func(m *control.Message) { m.Answer = nil },
+	for name, change := range map[string]func(*protocol.Message){
+		"another sender":  func(m *protocol.Message) { m.From.Name = "cn003" },
+		"another cluster": func(m *protocol.Message) { m.Cluster = "miso" },
+		"invalid":         func(m *protocol.Message) { m.Answer = nil },
 	} {
-		answer := control.Message{Kind: control.MessageAnswer, Cluster: "tofu", From: hello("cn001").From, Answer: &control.Answer{}}
+		answer := protocol.Message{Kind: protocol.MessageAnswer, Cluster: "tofu", From: hello("cn001").From, Answer: &protocol.Answer{}}
 		change(&answer)
 		founder.answers.Store(&answer)
 		if err := node.call(t.Context(), founder.address, &payload{message: hello("cn002")}); err == nil || len(node.taken) > 0 {

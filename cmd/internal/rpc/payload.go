@@ -11,12 +11,12 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // payload is a message and its encoded form. Outboxes that hold the same message share one payload.
 type payload struct {
-	message control.Message
+	message protocol.Message
 
 	once       sync.Once
 	body       []byte
@@ -46,7 +46,7 @@ func (p *payload) request(ctx context.Context, to string) (*http.Request, error)
 
 // holds reports whether the payload contains a message equal to m. Rosters are compared by pointer, because a leader
 // sends the same one to all members.
-func (p *payload) holds(m *control.Message) bool {
+func (p *payload) holds(m *protocol.Message) bool {
 	if a, b := p.message.Content, m.Content; a != nil && b != nil && a.Seq != b.Seq {
 		return false // Reflection over the earlier epochs in the cache would delay each new one.
 	}
@@ -68,7 +68,7 @@ type payloads struct {
 }
 
 // of returns the payload of a message.
-func (ps *payloads) of(m *control.Message) *payload {
+func (ps *payloads) of(m *protocol.Message) *payload {
 	if m.Roster == nil && m.Content == nil {
 		return &payload{message: *m}
 	}

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // These constants control persistent connections, which are opened before they are needed.
@@ -23,7 +23,7 @@ const (
 	keepAlivePause = 20 * time.Millisecond
 	// persistentMax is the maximum number of idle persistent connections. The root needs the most: to its own group, to
 	// the level above it, and to the successor in every group.
-	persistentMax = 3 * control.Slots
+	persistentMax = 3 * rules.Slots
 )
 
 // keepHeader holds the client's RPC address in a keep-alive request. It asks the server to open a connection in the
@@ -133,7 +133,7 @@ func (s *Server) withKeepAlive(h http.Handler) http.Handler {
 	keep := s.authenticated(func(_ http.ResponseWriter, r *http.Request) {
 		s.promote(r)
 		to := r.Header.Get(keepHeader)
-		if _, _, err := net.SplitHostPort(to); err == nil && len(to) <= control.RPCMax && s.ConnectBack != nil {
+		if _, _, err := net.SplitHostPort(to); err == nil && len(to) <= rules.RPCMax && s.ConnectBack != nil {
 			s.ConnectBack(to)
 		}
 	})

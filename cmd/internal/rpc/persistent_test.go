@@ -15,7 +15,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config/key"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 )
 
@@ -52,8 +53,8 @@ type testPeer struct {
 	server         *Server
 	address        string
 	accepted, open *atomic.Int64
-	taken          chan control.Message
-	answers        atomic.Pointer[control.Message] // if set, replies to each message in place of taken
+	taken          chan protocol.Message
+	answers        atomic.Pointer[protocol.Message] // if set, replies to each message in place of taken
 }
 
 func newTestPeer(t testing.TB, k key.Key, name string) *testPeer {
@@ -62,13 +63,13 @@ func newTestPeer(t testing.TB, k key.Key, name string) *testPeer {
 	must.Do(t, err)
 	id, l, done := identity(t, k, "tofu", name), &countingListener{Listener: inner}, make(chan error)
 	e := &testPeer{
-		Sender: NewSender(id, zerolog.Nop()), address: l.Addr().String(), accepted: &l.n, open: &l.open, taken: make(chan control.Message, 1),
+		Sender: NewSender(id, zerolog.Nop()), address: l.Addr().String(), accepted: &l.n, open: &l.open, taken: make(chan protocol.Message, 1),
 	}
 	s := &Server{Cluster: "tofu", Identity: id, Sender: e.Sender, ConnectBack: e.ConnectBack, Log: zerolog.Nop()}
-	s.Deliver = func(m control.Message, processed func()) error {
+	s.Deliver = func(m protocol.Message, processed func()) error {
 		defer processed()
 		if answer := e.answers.Load(); answer != nil {
-			e.Send(control.Envelope{To: m.From.RPC, Message: *answer})
+			e.Send(protocol.Envelope{To: m.From.RPC, Message: *answer})
 		} else {
 			e.taken <- m
 		}
@@ -90,8 +91,8 @@ func TestMessagesUsePersistentConnections(t *testing.T) {
 	if there, back := b.accepted.Load(), a.accepted.Load(); there != 1 || back != 1 {
 		t.Fatalf("%d connections to the peer and %d back, want 1 each", there, back)
 	}
-	a.Send(control.Envelope{To: b.address, Message: hello("cn001")})
-	b.Send(control.Envelope{To: a.address, Message: hello("cn002")})
+	a.Send(protocol.Envelope{To: b.address, Message: hello("cn001")})
+	b.Send(protocol.Envelope{To: a.address, Message: hello("cn002")})
 	<-a.taken
 	<-b.taken
 	if n := a.accepted.Load() + b.accepted.Load() - 2; n != 0 {
@@ -103,7 +104,7 @@ func TestMessagesUsePersistentConnections(t *testing.T) {
 func TestConnectBackNeedsAnAddress(t *testing.T) {
 	k := key.Generate()
 	a, b := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
-	for _, header := range []http.Header{{}, {keepHeader: {"no port"}}, {keepHeader: {strings.Repeat("n", control.RPCMax) + ":1"}}} {
+	for _, header := range []http.Header{{}, {keepHeader: {"no port"}}, {keepHeader: {strings.Repeat("n", rules.RPCMax) + ":1"}}} {
 		a.sendKeepAlive(b.address, header)
 		a.Flush()
 	}
@@ -175,7 +176,7 @@ func TestKeepAliveWaitsForRequestInProgress(t *testing.T) {
 
 // rootCallees is the number of persistent peers of a root that also leads its group, in the largest cluster: the other
 // members of its group, and the leader and the successor of every other group.
-const rootCallees = control.Slots - 1 + 2*(control.PerBranch-1)
+const rootCallees = rules.Slots - 1 + 2*(rules.PerBranch-1)
 
 // A daemon at rest calls KeepConnections only once per maximum sleep, which must suffice to keep every connection open.
 func TestEveryPeerGetsKeepAlivesAtRest(t *testing.T) {
@@ -187,7 +188,7 @@ func TestEveryPeerGetsKeepAlivesAtRest(t *testing.T) {
 		all = append(all, fmt.Sprint("a", i))
 		last[all[i]] = now
 	}
-	for end := now.Add(3 * persistentFor); now.Before(end); now = now.Add(control.Nap(time.Hour)) {
+	for end := now.Add(3 * persistentFor); now.Before(end); now = now.Add(protocol.Nap(time.Hour)) {
 		for _, to := range all {
 			if now.Sub(last[to]) >= persistentFor {
 				t.Fatalf("peer %s of %d got no keep-alive for %v", to, len(all), persistentFor)

@@ -5,7 +5,8 @@ import (
 	"net/netip"
 	"sync"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // priorityProtocol is an ALPN name that a caller offers next to HTTP/1.1 if it connects for a priority message. The
@@ -18,11 +19,11 @@ const dialedMax = 1024
 // Deferrable reports whether every node of the cluster may exchange such a message with the same few daemons at the
 // same time. These are requests to join a group and requests for the cluster's view, and their answers. All other
 // messages travel within one group, or among founders, voters and leaders.
-func Deferrable(m *control.Message) bool {
+func Deferrable(m *protocol.Message) bool {
 	if m.Level == 0 {
-		return m.Kind == control.MessageJoin || m.Kind == control.MessageAnswer
+		return m.Kind == protocol.MessageJoin || m.Kind == protocol.MessageAnswer
 	}
-	return m.Kind == control.MessageWant || m.Kind == control.MessageContent
+	return m.Kind == protocol.MessageWant || m.Kind == protocol.MessageContent
 }
 
 // SetContacts gives priority to the daemons at these addresses, in both directions.
@@ -30,10 +31,10 @@ func (s *Sender) SetContacts(addresses []string) {
 	s.peers.replace(contactsSet, newPeerSet(addresses, &s.rails))
 }
 
-// SetRosters gives priority to the nodes in the rosters that this host holds for one membership (control.Place), in
+// SetRosters gives priority to the nodes in the rosters that this host holds for one membership (rules.Place), in
 // both directions. It replaces the previous rosters of that membership, and records the rails of each node as AddPeer
 // does.
-func (s *Sender) SetRosters(held control.PlaceRosters) {
+func (s *Sender) SetRosters(held protocol.PlaceRosters) {
 	var addresses []string
 	seen := map[string]bool{}
 	for _, r := range held.Rosters {
@@ -59,7 +60,7 @@ type peers struct {
 	dialed lru[netip.Addr, struct{}]
 }
 
-const contactsSet = int(control.Places)
+const contactsSet = int(rules.Places)
 
 // peerSet holds RPC addresses, and the IP addresses from which those daemons may connect.
 type peerSet struct {

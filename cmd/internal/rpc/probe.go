@@ -25,7 +25,7 @@ const (
 
 // Probe sends a TCP probe to each address, in the order given, and returns immediately. It calls answered for each host
 // whose kernel accepts or refuses the connection, in the order of the answers. If a probe does not leave this host,
-// Probe withholds the answers of the last control.Witnesses addresses, so that the round counts against no host.
+// Probe withholds the answers of the last protocol.Witnesses addresses, so that the round counts against no host.
 func (s *Sender) Probe(addresses []string, answered func(address string)) {
 	r := &round{answered: s.prober.withoutWitnesses(addresses, answered)}
 	for _, address := range addresses {

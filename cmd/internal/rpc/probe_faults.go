@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/host/hostlimits"
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // A round of TCP probes counts against silent hosts only if a witness answered it. A witness is a host that is known to
@@ -43,7 +43,7 @@ func (p *prober) distrusted() bool {
 
 // withoutWitnesses wraps answered so that it ignores the witnesses among addresses while probes are distrusted.
 func (p *prober) withoutWitnesses(addresses []string, answered func(string)) func(string) {
-	witnesses := slices.Clone(addresses[max(0, len(addresses)-control.Witnesses):])
+	witnesses := slices.Clone(addresses[max(0, len(addresses)-protocol.Witnesses):])
 	return func(address string) {
 		if !p.distrusted() || !slices.Contains(witnesses, address) {
 			answered(address)

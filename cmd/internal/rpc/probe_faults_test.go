@@ -15,7 +15,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 )
 
@@ -77,7 +77,7 @@ func TestRoundDoesNotCountIfAProbeDidNotLeave(t *testing.T) {
 	expect("no route", newProbeSender(t), false, unrouted, live)
 
 	s := newProbeSender(t)
-	s.AddPeer(&control.Peer{RPC: live, Rails: []control.Endpoint{{UDP: netip.MustParseAddrPort(live)}, {UDP: netip.MustParseAddrPort(unrouted)}}})
+	s.AddPeer(&rules.Peer{RPC: live, Rails: []rules.Endpoint{{UDP: netip.MustParseAddrPort(live)}, {UDP: netip.MustParseAddrPort(unrouted)}}})
 	expect("no route on one of two rails", s, true, live)
 
 	overflows := uint64(0)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // queueMax is the number of transfers that may wait for one destination. Another one displaces the oldest.
@@ -21,14 +21,14 @@ type transfer struct {
 
 // topic identifies what a message is about. A message makes an earlier one with the same topic obsolete.
 type topic struct {
-	kind     control.MessageKind
+	kind     protocol.MessageKind
 	level    uint8
 	group    uint16
 	seat     bool
 	instance uint32
 	version  uint64 // a roster version, a generation, or the ID of a VM command
 	name     string
-	status   control.AnswerStatus
+	status   protocol.AnswerStatus
 	holds    bool
 	epoch    bool // whether the message reports a decided view
 	inquiry  bool
@@ -43,7 +43,7 @@ func topicOf(p *payload) topic {
 	m := &p.message
 	t := topic{
 		kind: m.Kind, level: m.Level, group: m.Group, seat: m.Seat, instance: m.Instance, version: m.Version, name: m.Name,
-		holds: m.Holds, epoch: m.Epoch != 0, inquiry: m.Inquiry != control.Inquiry{},
+		holds: m.Holds, epoch: m.Epoch != 0, inquiry: m.Inquiry != protocol.Inquiry{},
 	}
 	if m.Answer != nil {
 		t.status = m.Answer.Status
@@ -51,7 +51,7 @@ func topicOf(p *payload) topic {
 	if f := m.Forward; f != nil {
 		t.forward = [3]string{f.From.RPC, f.To, string(f.Kind)}
 	}
-	if m.Kind == control.MessageWant { // only the newest base matters
+	if m.Kind == protocol.MessageWant { // only the newest base matters
 		t.version = 0
 	}
 	if m.Content != nil && !isLargeContent(m) {
@@ -60,7 +60,7 @@ func topicOf(p *payload) topic {
 	return t
 }
 
-func isLargeContent(m *control.Message) bool {
+func isLargeContent(m *protocol.Message) bool {
 	return m.Content != nil && (m.Content.Parts > 1 || len(m.Content.Body) >= compressMin)
 }
 
@@ -121,7 +121,7 @@ func (q *queue) addPart(p *payload) {
 
 // hasContent reports whether any transfer is a group state.
 func (q *queue) hasContent() bool {
-	isContent := func(t *transfer) bool { return t != nil && t.topic.kind == control.MessageContent }
+	isContent := func(t *transfer) bool { return t != nil && t.topic.kind == protocol.MessageContent }
 	return isContent(q.current) || slices.ContainsFunc(q.waiting, isContent)
 }
 

@@ -9,28 +9,29 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // content returns the messages that carry one group state with the given bytes per part.
-func content(level uint8, seq uint64, parts, size int) (all []control.Message) {
+func content(level uint8, seq uint64, parts, size int) (all []protocol.Message) {
 	for i := range parts {
 		m := hello("cn002")
-		m.Kind, m.Instance, m.Level = control.MessageContent, 1, level
-		m.Content = &control.Content{Seq: seq, Part: i, Parts: parts, Body: bytes.Repeat([]byte{byte(seq)}, size)}
+		m.Kind, m.Instance, m.Level = protocol.MessageContent, 1, level
+		m.Content = &protocol.Content{Seq: seq, Part: i, Parts: parts, Body: bytes.Repeat([]byte{byte(seq)}, size)}
 		all = append(all, m)
 	}
 	return all
 }
 
 func TestQueueReplacesOnlyObsoleteMessages(t *testing.T) {
-	type messages = []control.Message
+	type messages = []protocol.Message
 	large := func(seq uint64) messages { return content(1, seq, 2, compressMin) }
 	roster := func(level uint8, group uint16, epoch uint64) messages {
-		return messages{{Kind: control.MessageRoster, Level: level, Group: group, Epoch: epoch, Roster: &control.Roster{}}}
+		return messages{{Kind: protocol.MessageRoster, Level: level, Group: group, Epoch: epoch, Roster: &rules.Roster{}}}
 	}
 	command := func(id, epoch uint64) messages {
-		return messages{{Kind: control.MessageVirtual, Version: id, Epoch: epoch}}
+		return messages{{Kind: protocol.MessageVirtual, Version: id, Epoch: epoch}}
 	}
 	for name, c := range map[string]struct {
 		sent     []messages
@@ -43,10 +44,10 @@ func TestQueueReplacesOnlyObsoleteMessages(t *testing.T) {
 		"different VM commands": {sent: []messages{command(1, 1), command(2, 1)}, want: []int{0, 1}},
 		"repeated VM command":   {sent: []messages{command(1, 1), command(2, 1), command(1, 1)}, want: []int{0, 1}},
 		"different readmissions": {
-			sent: []messages{{{Kind: control.MessageReadmit, Name: "a"}}, {{Kind: control.MessageReadmit, Name: "b"}}}, want: []int{0, 1},
+			sent: []messages{{{Kind: protocol.MessageReadmit, Name: "a"}}, {{Kind: protocol.MessageReadmit, Name: "b"}}}, want: []int{0, 1},
 		},
 		"reply to an inquiry": {
-			sent: []messages{{{Kind: control.MessageJoin, Inquiry: control.Inquiry{At: 1}}}, {{Kind: control.MessageJoin}}}, want: []int{0, 1},
+			sent: []messages{{{Kind: protocol.MessageJoin, Inquiry: protocol.Inquiry{At: 1}}}, {{Kind: protocol.MessageJoin}}}, want: []int{0, 1},
 		},
 		"chain of deltas":      {sent: []messages{large(1), content(1, 2, 1, 10), content(1, 3, 1, 10)}, want: []int{0, 1, 2}},
 		"repeated delta":       {sent: []messages{content(1, 2, 1, 10), content(1, 2, 1, 10)}, want: []int{0}},
@@ -77,7 +78,7 @@ func TestQueueReplacesOnlyObsoleteMessages(t *testing.T) {
 			for _, i := range c.want {
 				want = append(want, c.sent[i]...)
 			}
-			if !slices.EqualFunc(got, want, func(p *payload, m control.Message) bool { return p.holds(&m) }) {
+			if !slices.EqualFunc(got, want, func(p *payload, m protocol.Message) bool { return p.holds(&m) }) {
 				t.Errorf("delivered %d messages, want the %d of %v in order", len(got), len(want), c.want)
 			}
 		})
@@ -90,7 +91,7 @@ func TestFailureDropsRemainingPartsAndStaleMessages(t *testing.T) {
 	for _, m := range content(1, 1, 3, compressMin) {
 		q.add(&payload{message: m}, now)
 	}
-	fresh := &payload{message: control.Message{Kind: control.MessageLeave}}
+	fresh := &payload{message: protocol.Message{Kind: protocol.MessageLeave}}
 	q.add(&payload{message: hello("cn002")}, now.Add(-time.Minute))
 	q.add(fresh, now)
 	q.pop()
@@ -103,7 +104,7 @@ func TestFullQueueDropsTheOldest(t *testing.T) {
 	var q queue
 	dropped := 0
 	for id := range uint64(queueMax + 5) {
-		dropped += q.add(&payload{message: control.Message{Kind: control.MessageVirtual, Version: id}}, time.Now())
+		dropped += q.add(&payload{message: protocol.Message{Kind: protocol.MessageVirtual, Version: id}}, time.Now())
 	}
 	if first := q.peek().message.Version; dropped != 5 || first != 5 {
 		t.Errorf("dropped %d, and the first message is number %d; want 5 and 5", dropped, first)
@@ -145,7 +146,7 @@ func TestBackoff(t *testing.T) {
 func TestSharedContentIsEncodedOnce(t *testing.T) {
 	var cache payloads
 	bodies := map[*byte]bool{}
-	for range control.Slots { // each receiver's request produces an equal copy
+	for range rules.Slots { // each receiver's request produces an equal copy
 		for _, m := range content(1, 1, 3, compressMin) {
 			p := cache.of(&m)
 			if _, err := p.request(t.Context(), "a:1"); err != nil {
@@ -171,7 +172,7 @@ func TestQueueKeepsInterleavedTransfers(t *testing.T) {
 	for _, sendsAtOnce := range []bool{false, true} {
 		var q queue
 		var cache payloads
-		sent := map[control.MessageKind]int{}
+		sent := map[protocol.MessageKind]int{}
 		drain := func() {
 			for p := q.peek(); p != nil; p = q.peek() {
 				if p.message.Content.Part == sent[p.message.Kind] {
@@ -183,12 +184,12 @@ func TestQueueKeepsInterleavedTransfers(t *testing.T) {
 		}
 		for _, m := range content(1, 2, 3, compressMin) {
 			q.add(cache.of(&m), time.Now())
-			m.Kind, m.Forward = control.MessageForward, &control.Forward{To: "far:1", Kind: m.Kind, From: m.From}
+			m.Kind, m.Forward = protocol.MessageForward, &protocol.Forward{To: "far:1", Kind: m.Kind, From: m.From}
 			if q.add(cache.of(&m), time.Now()); sendsAtOnce {
 				drain()
 			}
 		}
-		if drain(); sent[control.MessageContent] != 3 || sent[control.MessageForward] != 3 || len(q.waiting) > 0 {
+		if drain(); sent[protocol.MessageContent] != 3 || sent[protocol.MessageForward] != 3 || len(q.waiting) > 0 {
 			t.Errorf("the queue sent %v in order and keeps %d transfers, want 3 parts of each", sent, len(q.waiting))
 		}
 	}
@@ -236,9 +237,9 @@ func TestQueueRepeatsTruncatedTransfer(t *testing.T) {
 // TestQueueIgnoresPartOfOtherMessage forwards two requests. The second one has a stray part, which Validate accepts.
 func TestQueueIgnoresPartOfOtherMessage(t *testing.T) {
 	var q queue
-	m := control.Message{Kind: control.MessageForward, Forward: &control.Forward{To: "far:1", Kind: control.MessageWant}}
+	m := protocol.Message{Kind: protocol.MessageForward, Forward: &protocol.Forward{To: "far:1", Kind: protocol.MessageWant}}
 	q.add(&payload{message: m}, time.Now())
-	m.Content = &control.Content{Part: 1, Parts: 2}
+	m.Content = &protocol.Content{Part: 1, Parts: 2}
 	if q.add(&payload{message: m}, time.Now()); len(q.waiting) != 1 || len(q.waiting[0].parts) != 1 {
 		t.Error("the queue has accepted the stray part")
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/host/names"
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // These timeouts limit the delay that a dead rail causes if other rails are available.
@@ -36,9 +36,9 @@ type railTable struct {
 
 // add records the rails of a peer. If the peer's RPC address is on one of its rails, the peer listens on the same port
 // on every rail. Otherwise the address was configured explicitly and is the only one.
-func (t *railTable) add(p *control.Peer) {
+func (t *railTable) add(p *rules.Peer) {
 	at, err := netip.ParseAddrPort(p.RPC)
-	if err != nil || len(p.Rails) < 2 || !slices.ContainsFunc(p.Rails, func(e control.Endpoint) bool { return e.UDP.Addr() == at.Addr() }) {
+	if err != nil || len(p.Rails) < 2 || !slices.ContainsFunc(p.Rails, func(e rules.Endpoint) bool { return e.UDP.Addr() == at.Addr() }) {
 		return
 	}
 	all := []string{p.RPC}

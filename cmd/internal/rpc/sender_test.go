@@ -13,7 +13,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config/key"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 // The state of 63,488 nodes with long names is queued as many parts at the same time. All parts must arrive, in order.
@@ -22,17 +23,17 @@ func TestLargestContentArrives(t *testing.T) {
 	_, addr, taken := serve(t, k)
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
-	const parts = (control.PerBranch*control.Slots*(control.NameMax+16) + control.PartMax - 1) / control.PartMax
+	const parts = (rules.PerBranch*rules.Slots*(rules.NameMax+16) + protocol.PartMax - 1) / protocol.PartMax
 	m := hello("cn002")
-	m.Kind, m.Instance, m.Level = control.MessageContent, 1, 1
+	m.Kind, m.Instance, m.Level = protocol.MessageContent, 1, 1
 	random := rand.NewChaCha8([32]byte{}) // Random data is the worst case for compression.
 	for i := range parts {
-		m.Content = &control.Content{Seq: 7, Part: i, Parts: parts, Body: make([]byte, control.PartMax)}
+		m.Content = &protocol.Content{Seq: 7, Part: i, Parts: parts, Body: make([]byte, protocol.PartMax)}
 		_, _ = random.Read(m.Content.Body)
-		sender.Send(control.Envelope{To: addr, Message: m})
+		sender.Send(protocol.Envelope{To: addr, Message: m})
 	}
 	for i := range parts {
-		if got := <-taken; got.Content.Part != i || len(got.Content.Body) != control.PartMax {
+		if got := <-taken; got.Content.Part != i || len(got.Content.Body) != protocol.PartMax {
 			t.Fatalf("part %d with %d bytes arrived at position %d", got.Content.Part, len(got.Content.Body), i)
 		}
 	}
@@ -47,13 +48,13 @@ func TestLargeMessagesAreCompressed(t *testing.T) {
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
 	m := hello("cn002")
-	m.Kind, m.Instance, m.Roster = control.MessageRoster, 1, &control.Roster{}
-	for slot := range uint16(control.Slots) {
-		m.Roster.Seats = append(m.Roster.Seats, control.Entry{
-			Slot: slot, Peer: control.Peer{Name: fmt.Sprintf("cn%03d", slot), Incarnation: 1, RPC: "10.0.0.1:7746"},
+	m.Kind, m.Instance, m.Roster = protocol.MessageRoster, 1, &rules.Roster{}
+	for slot := range uint16(rules.Slots) {
+		m.Roster.Seats = append(m.Roster.Seats, rules.Entry{
+			Slot: slot, Peer: rules.Peer{Name: fmt.Sprintf("cn%03d", slot), Incarnation: 1, RPC: "10.0.0.1:7746"},
 		})
 	}
-	sender.Send(control.Envelope{To: addr, Message: m})
+	sender.Send(protocol.Envelope{To: addr, Message: m})
 	if got := <-taken; got.Roster.Version() != m.Roster.Version() {
 		t.Error("a different roster arrived")
 	}
@@ -71,11 +72,11 @@ func TestDecompressStopsAtSizeLimit(t *testing.T) {
 	var bomb bytes.Buffer
 	z := gzip.NewWriter(&bomb)
 	for range 64 {
-		z.Write(make([]byte, control.MessageMax))
+		z.Write(make([]byte, protocol.MessageMax))
 	}
 	z.Close()
 	n, err := io.Copy(io.Discard, decompress(&bomb, "gzip"))
-	if !errors.Is(err, errTooLarge) || n > control.MessageMax+1 {
+	if !errors.Is(err, errTooLarge) || n > protocol.MessageMax+1 {
 		t.Errorf("decompressed %d bytes, error %v", n, err)
 	}
 	for _, bad := range []string{"", "not compressed at all"} {
@@ -93,7 +94,7 @@ func FuzzDecompress(f *testing.F) {
 	f.Add(b)
 	f.Add([]byte{0x1f, 0x8b})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if n, _ := io.Copy(io.Discard, decompress(bytes.NewReader(b), "gzip")); n > control.MessageMax+1 {
+		if n, _ := io.Copy(io.Discard, decompress(bytes.NewReader(b), "gzip")); n > protocol.MessageMax+1 {
 			t.Errorf("decompressed %d bytes", n)
 		}
 	})

@@ -16,7 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/host/ports"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view/publish"
 )
 
@@ -49,7 +49,7 @@ type Server struct {
 
 	// Deliver passes a message to the daemon and must not block. Its error is returned to the client. If it returns
 	// nil, the daemon must call processed once, after it has sent the messages that this one causes.
-	Deliver func(m control.Message, processed func()) error
+	Deliver func(m protocol.Message, processed func()) error
 
 	// Sender is the sender of the same daemon. It knows which hosts have priority, and supplies the answers to joins.
 	// If it is nil, no host has priority by its address and all answers are sent as separate messages.
@@ -140,11 +140,11 @@ func (s *Server) serveMessage(w http.ResponseWriter, r *http.Request) (code int,
 		w.Header().Set("Connection", "close")
 		return http.StatusForbidden, err
 	}
-	m, err := decode(decompress(http.MaxBytesReader(w, r.Body, control.MessageMax), r.Header.Get("Content-Encoding")))
+	m, err := decode(decompress(http.MaxBytesReader(w, r.Body, protocol.MessageMax), r.Header.Get("Content-Encoding")))
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large), errors.Is(err, errTooLarge):
-		return http.StatusRequestEntityTooLarge, fmt.Errorf("the message is larger than %d bytes", control.MessageMax)
+		return http.StatusRequestEntityTooLarge, fmt.Errorf("the message is larger than %d bytes", protocol.MessageMax)
 	case err != nil:
 		return http.StatusBadRequest, err
 	case m.Cluster != s.Cluster:
@@ -170,7 +170,7 @@ func (s *Server) serveMessage(w http.ResponseWriter, r *http.Request) (code int,
 }
 
 // decode reads and validates exactly one message. It rejects unknown fields and trailing data.
-func decode(r io.Reader) (m control.Message, err error) {
+func decode(r io.Reader) (m protocol.Message, err error) {
 	d := json.NewDecoder(r)
 	d.DisallowUnknownFields()
 	if err := d.Decode(&m); err != nil {

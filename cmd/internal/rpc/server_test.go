@@ -22,7 +22,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config/key"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 )
 
@@ -33,26 +34,26 @@ func identity(t testing.TB, k key.Key, cluster, node string) *Identity {
 	return id
 }
 
-func hello(from string) control.Message {
-	return control.Message{Kind: control.MessageJoin, Cluster: "tofu", From: control.Peer{Name: from, RPC: "10.0.0.1:7746"}}
+func hello(from string) protocol.Message {
+	return protocol.Message{Kind: protocol.MessageJoin, Cluster: "tofu", From: rules.Peer{Name: from, RPC: "10.0.0.1:7746"}}
 }
 
 // serve runs a server for node cn001 of cluster tofu. It returns the server, its address and a channel with the
 // accepted messages.
-func serve(t *testing.T, k key.Key) (*Server, string, <-chan control.Message) {
+func serve(t *testing.T, k key.Key) (*Server, string, <-chan protocol.Message) {
 	t.Helper()
 	l, err := Listen("127.0.0.1:0")
 	must.Do(t, err)
 	return serveOn(t, k, l)
 }
 
-func serveOn(t *testing.T, k key.Key, l net.Listener) (*Server, string, <-chan control.Message) {
+func serveOn(t *testing.T, k key.Key, l net.Listener) (*Server, string, <-chan protocol.Message) {
 	t.Helper()
-	taken := make(chan control.Message, 100)
+	taken := make(chan protocol.Message, 100)
 	s := &Server{
 		Cluster:  "tofu",
 		Identity: identity(t, k, "tofu", "cn001"),
-		Deliver:  func(m control.Message, _ func()) error { taken <- m; return nil },
+		Deliver:  func(m protocol.Message, _ func()) error { taken <- m; return nil },
 		Log:      zerolog.Nop(),
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -76,7 +77,7 @@ func TestMessagesArriveInOrder(t *testing.T) {
 	for i := range n {
 		m := hello("cn002")
 		m.Version = uint64(i + 1)
-		sender.Send(control.Envelope{To: addr, Message: m})
+		sender.Send(protocol.Envelope{To: addr, Message: m})
 	}
 	for i := range n {
 		if m := <-taken; m.Version != uint64(i+1) || m.From.Name != "cn002" {
@@ -94,15 +95,15 @@ func TestAnotherRailIsTried(t *testing.T) {
 	_, addr, _ := serve(t, k)
 	lives := netip.MustParseAddrPort(addr)
 	dead := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.2"), lives.Port())
-	peer := control.Peer{Name: "cn001", RPC: dead.String(), Rails: []control.Endpoint{{UDP: dead}, {UDP: lives}}}
+	peer := rules.Peer{Name: "cn001", RPC: dead.String(), Rails: []rules.Endpoint{{UDP: dead}, {UDP: lives}}}
 	for name, c := range map[string]struct {
-		change func(*control.Peer)
+		change func(*rules.Peer)
 		want   bool
 	}{
-		"two rails":            {func(p *control.Peer) {}, true},
-		"one rail":             {func(p *control.Peer) { p.Rails = p.Rails[:1] }, false},
-		"explicit RPC address": {func(p *control.Peer) { p.Rails[0].UDP = lives }, false},
-		"a name":               {func(p *control.Peer) { p.RPC = "cn001:7746" }, false},
+		"two rails":            {func(p *rules.Peer) {}, true},
+		"one rail":             {func(p *rules.Peer) { p.Rails = p.Rails[:1] }, false},
+		"explicit RPC address": {func(p *rules.Peer) { p.Rails[0].UDP = lives }, false},
+		"a name":               {func(p *rules.Peer) { p.RPC = "cn001:7746" }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := peer
@@ -216,11 +217,11 @@ func TestBadMessagesAreRefused(t *testing.T) {
 		body         any
 		code         int
 	}{
-		"oversized":       {"POST", Path, strings.Repeat("x", control.MessageMax), http.StatusRequestEntityTooLarge},
+		"oversized":       {"POST", Path, strings.Repeat("x", protocol.MessageMax), http.StatusRequestEntityTooLarge},
 		"not JSON":        {"POST", Path, json.RawMessage("{"), http.StatusBadRequest},
 		"unknown field":   {"POST", Path, json.RawMessage(`{"kind":"join","wizard":1}`), http.StatusBadRequest},
 		"two messages":    {"POST", Path, json.RawMessage(join(hello("cn002"), hello("cn002"))), http.StatusBadRequest},
-		"invalid":         {"POST", Path, control.Message{Kind: "dance", Cluster: "tofu"}, http.StatusBadRequest},
+		"invalid":         {"POST", Path, protocol.Message{Kind: "dance", Cluster: "tofu"}, http.StatusBadRequest},
 		"another cluster": {"POST", Path, other, http.StatusConflict},
 		"another name":    {"POST", Path, hello("cn003"), http.StatusForbidden},
 		"another path":    {"POST", "/rpc/v2/message", hello("cn002"), http.StatusNotFound},
@@ -245,7 +246,7 @@ func TestBadMessagesAreRefused(t *testing.T) {
 func TestBusyServerReturnsUnavailable(t *testing.T) {
 	k := key.Generate()
 	id := identity(t, k, "tofu", "cn002")
-	s := &Server{Cluster: "tofu", Identity: id, Deliver: func(control.Message, func()) error { return errors.New("try again") }, Log: zerolog.Nop()}
+	s := &Server{Cluster: "tofu", Identity: id, Deliver: func(protocol.Message, func()) error { return errors.New("try again") }, Log: zerolog.Nop()}
 	r := httptest.NewRequest("POST", Path, bytes.NewReader([]byte(join(hello("cn002")))))
 	r.TLS = verified(t, id)
 	w := httptest.NewRecorder()
@@ -291,8 +292,8 @@ func FuzzMessage(f *testing.F) {
 	id := identity(f, k, "tofu", "cn002")
 	peer := verified(f, id)
 	f.Fuzz(func(t *testing.T, body []byte) {
-		var took *control.Message
-		s := &Server{Cluster: "tofu", Identity: id, Deliver: func(m control.Message, _ func()) error { took = &m; return nil }, Log: zerolog.Nop()}
+		var took *protocol.Message
+		s := &Server{Cluster: "tofu", Identity: id, Deliver: func(m protocol.Message, _ func()) error { took = &m; return nil }, Log: zerolog.Nop()}
 		r := httptest.NewRequest("POST", Path, bytes.NewReader(body))
 		r.TLS = peer
 		w := httptest.NewRecorder()
@@ -346,7 +347,7 @@ func do(c *tls.Config, method, url string, body any) (*http.Response, error) {
 	return answer, err
 }
 
-func join(messages ...control.Message) string {
+func join(messages ...protocol.Message) string {
 	var b strings.Builder
 	for _, m := range messages {
 		j, _ := json.Marshal(m)
@@ -380,7 +381,7 @@ func TestFailingAddresses(t *testing.T) {
 	closed.Close()
 	sender := NewSender(identity(t, key.Generate(), "tofu", "cn001"), zerolog.Nop())
 	defer sender.Close()
-	sender.Send(control.Envelope{To: address, Message: hello("cn001")})
+	sender.Send(protocol.Envelope{To: address, Message: hello("cn001")})
 	sender.done.Wait()
 	l := sender.Failing()
 	if len(l) != 1 || l[0].Address != address || l[0].Since.IsZero() || l[0].Cause != CauseRefused ||
@@ -412,14 +413,14 @@ func TestInboundFailureIsReported(t *testing.T) {
 	}
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
-	sender.Send(control.Envelope{To: address, Message: m})
+	sender.Send(protocol.Envelope{To: address, Message: m})
 	sender.Flush()
 	if l := sender.InboundFailures(); len(l) != 1 || l[0].Address != address ||
 		l[0].Why != "dial tcp: connection refused" || l[0].Cause != CauseRefused {
 		t.Errorf("InboundFailures() = %+v", l)
 	}
 	why = ""
-	sender.Send(control.Envelope{To: address, Message: m})
+	sender.Send(protocol.Envelope{To: address, Message: m})
 	sender.Flush()
 	if l := sender.InboundFailures(); len(l) != 0 {
 		t.Errorf("after the failure ended, InboundFailures() = %+v", l)
@@ -455,7 +456,7 @@ func TestServerSurvivesFailedAccept(t *testing.T) {
 	}})
 	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
 	defer sender.Close()
-	sender.Send(control.Envelope{To: addr, Message: hello("cn002")})
+	sender.Send(protocol.Envelope{To: addr, Message: hello("cn002")})
 	select {
 	case <-taken:
 	case <-time.After(30 * time.Second):

@@ -3,8 +3,8 @@ package bootstrap
 import (
 	"slices"
 
-	"rollcall/control/internal/protocol"
-	"rollcall/control/internal/record"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 )
 
 // Every argument about the founders rests on the overlap of two majorities: a founder that stored a view or a vote is

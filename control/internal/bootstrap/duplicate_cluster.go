@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 

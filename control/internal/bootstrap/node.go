@@ -3,8 +3,8 @@ package bootstrap
 import (
 	"rollcall/control/awaiting"
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
-	"rollcall/control/internal/record"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control/internal/protocol"
-	"rollcall/control/internal/record"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 )
 

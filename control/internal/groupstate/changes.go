@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 )

@@ -1,7 +1,7 @@
 package groupstate
 
 import (
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 	"rollcall/view"
 )

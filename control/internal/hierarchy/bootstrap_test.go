@@ -9,8 +9,8 @@ import (
 
 	"rollcall/control/awaiting"
 	"rollcall/control/internal/fixture"
-	"rollcall/control/internal/protocol"
-	"rollcall/control/internal/record"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
-	"rollcall/control/internal/record"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 )
 

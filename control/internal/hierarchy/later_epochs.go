@@ -2,7 +2,7 @@ package hierarchy
 
 import (
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 )
 
 // A founder that was rolled back to a snapshot cannot tell that from its disk, and would use epochs again. The running

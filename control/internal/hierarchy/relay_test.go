@@ -11,7 +11,7 @@ import (
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/join"
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 

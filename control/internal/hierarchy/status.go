@@ -7,7 +7,7 @@ import (
 	"rollcall/control/awaiting"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/node"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 	"rollcall/view/hostlist"
 )

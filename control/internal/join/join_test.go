@@ -7,8 +7,8 @@ import (
 
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
-	"rollcall/control/internal/record"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 )
 

@@ -2,7 +2,7 @@ package join
 
 import (
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 )
 
 // testNode has those parts of a node that the tests of this package need.

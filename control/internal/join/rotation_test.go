@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/fixture"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 )
 
 // TestRedirectedLeaderAsksEveryContact lets the first contacts redirect a group's leader to daemons that never answer.

@@ -6,7 +6,7 @@ import (
 
 	"rollcall/control/awaiting"
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 )
 
 // searchStride is the distance between two nodes that a search asks, as a fraction of the inventory times 2^64. It is

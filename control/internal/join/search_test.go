@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"rollcall/control/internal/fixture"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 )
 
 // TestRelaySearchesThreeNodesAtATime checks the rate with which a relay finds the last members of a cluster in time

@@ -6,8 +6,8 @@ import (
 	"rollcall/control/awaiting"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/placement"
-	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/quarantine"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 

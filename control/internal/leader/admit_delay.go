@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 	"rollcall/view/hostlist"
 )

@@ -8,7 +8,7 @@ import (
 
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 

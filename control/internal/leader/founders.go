@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
-	"rollcall/control/internal/record"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 )
 
 // The root changes the list of founders if its own file asks for another one (see record.FounderList). It announces its

@@ -2,8 +2,8 @@ package leader
 
 import (
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/quarantine"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 

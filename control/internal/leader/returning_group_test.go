@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"rollcall/control/internal/fixture"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 	"rollcall/view"
 )

@@ -1,7 +1,7 @@
 package member
 
 import (
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 

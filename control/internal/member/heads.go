@@ -3,7 +3,7 @@ package member
 import (
 	"slices"
 
-	"rollcall/control/internal/record"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 )
 

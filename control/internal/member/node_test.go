@@ -1,7 +1,7 @@
 package member
 
 import (
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 )
 
 // testNode has those parts of a node that the tests of this package need.

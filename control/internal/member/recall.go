@@ -3,8 +3,8 @@ package member
 import (
 	"slices"
 
-	"rollcall/control/internal/protocol"
-	"rollcall/control/internal/record"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 )
 
 // Recall returns the record with which a daemon starts, and whether the node is a founder, which keeps it on disk.

@@ -3,7 +3,7 @@ package member
 import (
 	"time"
 
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 )
 
 // crowdAbove is the number of nodes above which retries back off with jitter. A smaller cluster cannot overload a

@@ -3,7 +3,7 @@ package member
 import (
 	"testing"
 
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 

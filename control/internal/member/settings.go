@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"rollcall/control/internal/groupstate"
-	"rollcall/control/internal/protocol"
-	"rollcall/control/internal/record"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 )
 

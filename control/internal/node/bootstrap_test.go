@@ -10,8 +10,8 @@ import (
 	"rollcall/control/internal/bootstrap"
 	"rollcall/control/internal/fixture"
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
-	"rollcall/control/internal/record"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 )
 

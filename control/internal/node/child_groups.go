@@ -2,7 +2,7 @@ package node
 
 import (
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 	"rollcall/view"
 )

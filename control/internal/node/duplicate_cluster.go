@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"rollcall/control/internal/groupstate"
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
-	"rollcall/control/internal/record"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 	"rollcall/view"
 )

@@ -1,8 +1,8 @@
 package node
 
 import (
-	"rollcall/control/internal/protocol"
-	"rollcall/control/internal/record"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 )
 

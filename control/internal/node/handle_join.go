@@ -3,7 +3,7 @@ package node
 import (
 	"rollcall/control/awaiting"
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 

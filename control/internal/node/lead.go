@@ -4,7 +4,7 @@ import (
 	"rollcall/control/internal/election"
 	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 )
 
 // leadGroup is the step of a leader. If a node has seen a later epoch than the only head node has proposed, that head

@@ -8,8 +8,8 @@ import (
 	"rollcall/control/internal/leader"
 	"rollcall/control/internal/member"
 	"rollcall/control/internal/placement"
-	"rollcall/control/internal/protocol"
 	"rollcall/control/internal/quarantine"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 	"rollcall/view"
 )

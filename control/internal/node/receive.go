@@ -2,7 +2,7 @@ package node
 
 import (
 	"rollcall/control/internal/member"
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 )
 
 // receive passes a message to the handler that the table of kinds names, unless the message is not meant for this node.

@@ -3,7 +3,7 @@ package placement
 import (
 	"time"
 
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 )
 

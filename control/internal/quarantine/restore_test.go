@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/control/rules"
 	"rollcall/view"
 )

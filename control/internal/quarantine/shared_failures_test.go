@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control/internal/protocol"
+	"rollcall/control/protocol"
 	"rollcall/view"
 )
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"unsafe"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/view"
 )
@@ -63,7 +63,7 @@ func (r *Rules) isInterior(t reflect.Type, field string) bool {
 
 // immutable maps the pointer types whose targets never change to the way they are hashed. Copies share these targets.
 var immutable = map[reflect.Type]hashing{
-	reflect.TypeFor[*control.Roster]():   hashRoster,
+	reflect.TypeFor[*rules.Roster]():     hashRoster,
 	reflect.TypeFor[*view.View]():        hashView,
 	reflect.TypeFor[*view.Group]():       hashGroup,
 	reflect.TypeFor[*view.ClusterView](): hashClusterView,
@@ -72,7 +72,7 @@ var immutable = map[reflect.Type]hashing{
 // indices returns the indexes that are hashed in an array of the given length.
 func (r *Rules) indices(length int) []int {
 	var l []int
-	if length == control.Slots || length == control.PerBranch {
+	if length == rules.Slots || length == rules.PerBranch {
 		for _, i := range r.Slots {
 			if i < length {
 				l = append(l, i)
@@ -327,7 +327,7 @@ func (h *Hash) Add(plan Plan, p unsafe.Pointer) {
 				h.Add(o.elem, x)
 			}
 		case hashRoster:
-			h.Roster(*(**control.Roster)(q))
+			h.Roster(*(**rules.Roster)(q))
 		case hashView:
 			if v := *(**view.View)(q); v == nil {
 				h.Word(0)
@@ -373,7 +373,7 @@ func (o *op) sum(m reflect.Value) (sum uint64) {
 
 // Roster adds a roster's slot assignments, the ballots of the groups below, and its table of virtual clusters. It omits
 // names and addresses, because the incarnation determines them.
-func (h *Hash) Roster(r *control.Roster) {
+func (h *Hash) Roster(r *rules.Roster) {
 	if r == nil {
 		h.Word(0)
 		return

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/noise"
@@ -91,13 +91,13 @@ func (p *Plan) validate() error {
 		}
 	}
 	for _, nodes := range append([]int{p.Size}, p.CostNodes...) {
-		if nodes < sizeMin || nodes > control.Slots {
-			return fmt.Errorf("invalid --size or --cost-nodes %d: must be from %d to %d", nodes, sizeMin, control.Slots)
+		if nodes < sizeMin || nodes > rules.Slots {
+			return fmt.Errorf("invalid --size or --cost-nodes %d: must be from %d to %d", nodes, sizeMin, rules.Slots)
 		}
 	}
 	for _, nodes := range p.Nodes {
-		if nodes < groupMin || nodes > control.Slots {
-			return fmt.Errorf("invalid --nodes %d: must be from %d to %d", nodes, groupMin, control.Slots)
+		if nodes < groupMin || nodes > rules.Slots {
+			return fmt.Errorf("invalid --nodes %d: must be from %d to %d", nodes, groupMin, rules.Slots)
 		}
 	}
 	if _, err := exec.LookPath(p.OtherDaemon); p.OtherDaemon != "" && err != nil {

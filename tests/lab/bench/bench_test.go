@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/noise"
@@ -118,9 +118,9 @@ type restless struct {
 	removed []peers.Removal
 }
 
-func (r *restless) elections(control.Time) int { return r.elected }
+func (r *restless) elections(rules.Time) int { return r.elected }
 
-func (r *restless) removals(control.Time) []peers.Removal { return r.removed }
+func (r *restless) removals(rules.Time) []peers.Removal { return r.removed }
 
 func TestAnyChangeAtRestIsUnstable(t *testing.T) {
 	for s, want := range map[*restless]error{{}: nil, {elected: 1}: errUnstable, {removed: []peers.Removal{{Node: "n02"}}}: errUnstable} {

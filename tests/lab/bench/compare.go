@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/cluster"
 	"rollcall/view/hostlist"
@@ -154,7 +154,7 @@ func (b *benchmark) compareOne(ctx context.Context, c contender, trials int, mus
 // staysAtRest leaves a service alone for the span, and returns errUnstable as soon as its leaders or members change.
 func staysAtRest(ctx context.Context, s service, span time.Duration) error {
 	defer s.unobserved()()
-	began := dataplane.Now()
+	began := plane.Now()
 	for ; span > 0; span -= time.Second {
 		if err := cmp.Or(cluster.Sleep(ctx, min(span, time.Second)), checkRest(s, began)); err != nil {
 			return err
@@ -179,7 +179,7 @@ func within(ctx context.Context, limit time.Duration, f func(context.Context) er
 
 // crashMember runs one trial. It also returns the live nodes that were removed meanwhile.
 func crashMember(ctx context.Context, s service, trial int) (detection, boot time.Duration, removed []string, err error) {
-	began := dataplane.Now()
+	began := plane.Now()
 	// The random delay keeps the crash from always falling into the same phase of the service's timers.
 	if err := cluster.Sleep(ctx, 50*time.Millisecond+rand.N(150*time.Millisecond)); err != nil {
 		return 0, 0, nil, err
@@ -214,7 +214,7 @@ func (l load) measure(ctx context.Context, s service, span time.Duration) (int, 
 		return 0, err
 	}
 	defer s.unobserved()()
-	began := dataplane.Now()
+	began := plane.Now()
 	if err := errors.Join(l.apply(ctx, s, span), cluster.Sleep(ctx, aftermath)); err != nil {
 		return 0, err
 	}

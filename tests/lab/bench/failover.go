@@ -6,8 +6,9 @@ import (
 	"fmt"
 	"slices"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/crashes"
@@ -100,11 +101,11 @@ func crashInGroups(
 	if err := cluster.Sleep(ctx, 50*s.cluster.Options().Interval); err != nil {
 		return report.LeaderCrash{}, err
 	}
-	end := dataplane.Now()
+	end := plane.Now()
 	if _, _, err := groups.Rejoin(ctx, before, victims); err != nil {
 		return report.LeaderCrash{}, err
 	}
-	crash := report.LeaderCrash{Decided: r.Decided(), Last: r.Since(r.Last().At), Stall: recorder.Worst(r.Fault, control.Time(r.Epoch.CommitNS))}
+	crash := report.LeaderCrash{Decided: r.Decided(), Last: r.Since(r.Last().At), Stall: recorder.Worst(r.Fault, rules.Time(r.Epoch.CommitNS))}
 	for _, name := range cluster.Without(s.cluster.Names(), victims...) {
 		crash.Elections += countElections(s.watch.State(name).Events, r.Fault, end)
 	}
@@ -113,9 +114,9 @@ func crashInGroups(
 }
 
 // countElections returns how often a node became a leader, at any level, in the given time range.
-func countElections(events []publish.EventDocument, from, to control.Time) (n int) {
+func countElections(events []publish.EventDocument, from, to rules.Time) (n int) {
 	for _, e := range events {
-		if at := control.Time(e.AtNS); e.Kind == control.EventElected.String() && from <= at && at <= to {
+		if at := rules.Time(e.AtNS); e.Kind == protocol.EventElected.String() && from <= at && at <= to {
 			n++
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/cost"
@@ -99,7 +99,7 @@ func (b *benchmark) record(ctx context.Context, settle, span time.Duration, labs
 	if err := cluster.Sleep(ctx, settle); err != nil {
 		return err
 	}
-	began := dataplane.Now()
+	began := plane.Now()
 	if err := noise.Record(ctx, owners, span, b.report.Checks[0].Interrupt); err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"rollcall/cmd/testbridge"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/peers"
@@ -31,11 +31,11 @@ type service interface {
 	// groupLeaders returns the current leader of each group, and updates the result of leader.
 	groupLeaders(ctx context.Context) ([]string, error)
 	// elections returns how often a node has become a leader since the given time.
-	elections(since control.Time) int
+	elections(since rules.Time) int
 	// converge waits until every node lists every node.
 	converge(ctx context.Context) error
 	// removals returns the removals that the nodes have reported since the given time.
-	removals(since control.Time) []peers.Removal
+	removals(since rules.Time) []peers.Removal
 	// unobserved closes any streams through which the benchmark causes work for the service, until resume is called.
 	unobserved() (resume func())
 	// stop ends all processes and removes the lab.
@@ -57,7 +57,7 @@ func (c contender) start(ctx context.Context, nodes int) (service, error) {
 }
 
 // checkRest returns errUnstable if a leader has changed or a node has been removed since the given time.
-func checkRest(s service, since control.Time) error {
+func checkRest(s service, since rules.Time) error {
 	if s.elections(since) > 0 {
 		return fmt.Errorf("%w: its leader changed at rest", errUnstable)
 	}

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/peers"
 )
@@ -101,7 +101,7 @@ func (s *peerService) timeout() time.Duration {
 
 func (s *peerService) groupLeaders(context.Context) ([]string, error) { return nil, nil }
 
-func (s *peerService) elections(control.Time) int { return 0 }
+func (s *peerService) elections(rules.Time) int { return 0 }
 
 // converge restarts the agents if they are slow to recover, because the benchmark does not measure recovery.
 func (s *peerService) converge(ctx context.Context) error {
@@ -114,7 +114,7 @@ func (s *peerService) converge(ctx context.Context) error {
 	return s.restart(ctx)
 }
 
-func (s *peerService) removals(since control.Time) []peers.Removal {
+func (s *peerService) removals(since rules.Time) []peers.Removal {
 	all := append(slices.Clone(s.earlier), s.peers.Removals(0)...)
 	return slices.DeleteFunc(all, func(r peers.Removal) bool { return r.At < since })
 }

@@ -7,8 +7,9 @@ import (
 	"io"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/bench/report"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/crashes"
@@ -90,9 +91,9 @@ func (s *rollcallService) groupLeaders(ctx context.Context) (leaders []string, e
 	return leaders, nil
 }
 
-func (s *rollcallService) elections(since control.Time) (n int) {
+func (s *rollcallService) elections(since rules.Time) (n int) {
 	for _, name := range s.cluster.Names() {
-		n += countElections(s.watch.State(name).Events, since, dataplane.Now())
+		n += countElections(s.watch.State(name).Events, since, plane.Now())
 	}
 	return n
 }
@@ -107,10 +108,10 @@ func (s *rollcallService) converge(ctx context.Context) error {
 	return err
 }
 
-func (s *rollcallService) removals(since control.Time) (removals []peers.Removal) {
+func (s *rollcallService) removals(since rules.Time) (removals []peers.Removal) {
 	for _, name := range s.cluster.Names() {
 		for _, e := range s.watch.State(name).Events {
-			if at := control.Time(e.InstallNS); e.Kind == control.EventInstalled.String() && e.Top && at >= since {
+			if at := rules.Time(e.InstallNS); e.Kind == protocol.EventInstalled.String() && e.Top && at >= since {
 				for _, removed := range e.Removed {
 					removals = append(removals, peers.Removal{By: name, Node: removed, At: at})
 				}

@@ -14,7 +14,8 @@ import (
 	"syscall"
 
 	"rollcall/cmd/testbridge"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
 	"rollcall/tests/lab/netlab"
 	"rollcall/view/publish"
 )
@@ -74,7 +75,7 @@ func address(o *Options, n *netlab.Node) string {
 
 // daemonAddress returns the RPC address of the node's daemon.
 func daemonAddress(o *Options, n *netlab.Node) string {
-	return net.JoinHostPort(address(o, n), strconv.Itoa(dataplane.DefaultPort))
+	return net.JoinHostPort(address(o, n), strconv.Itoa(plane.DefaultPort))
 }
 
 // Cluster is a handle to an existing lab cluster. Its methods may be called concurrently for different nodes.
@@ -83,7 +84,7 @@ type Cluster struct {
 	network *netlab.Network
 	nodes   []*Node
 
-	signaledAt atomic.Int64 // signaledAt is the control.Time at which this process last started or signaled a daemon.
+	signaledAt atomic.Int64 // signaledAt is the rules.Time at which this process last started or signaled a daemon.
 }
 
 // Build creates the network and the files of a cluster, but does not start any daemon. If it fails, it removes
@@ -226,7 +227,7 @@ func (c *Cluster) Node(name string) (*Node, error) {
 func (c *Cluster) KeyFile() string { return keyFile(c.options.Lab) }
 
 // Keys returns the keys that sign the cluster's frames.
-func (c *Cluster) Keys() (*dataplane.Keys, error) {
+func (c *Cluster) Keys() (*wire.Keys, error) {
 	ring, err := testbridge.LoadKey(keyFile(c.options.Lab))
 	if err != nil {
 		return nil, err

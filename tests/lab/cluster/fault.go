@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/lab/scenarios"
 	"rollcall/view/publish"
@@ -19,12 +19,12 @@ import (
 const exitTimeout = 20 * time.Second
 
 // ChangedAt returns when this process last changed a link, or started or signaled a daemon. It returns 0 before that.
-func (c *Cluster) ChangedAt() control.Time {
-	return max(c.network.ChangedAt(), control.Time(c.signaledAt.Load()))
+func (c *Cluster) ChangedAt() rules.Time {
+	return max(c.network.ChangedAt(), rules.Time(c.signaledAt.Load()))
 }
 
 // noteChange records that a daemon is about to be started or signaled.
-func (c *Cluster) noteChange() { c.signaledAt.Store(int64(dataplane.Now())) }
+func (c *Cluster) noteChange() { c.signaledAt.Store(int64(plane.Now())) }
 
 // Start starts the daemons of the named nodes. Each daemon adopts any state that its predecessor left in the kernel.
 func (c *Cluster) Start(names ...string) error {
@@ -39,19 +39,19 @@ func (c *Cluster) WaitForAPI(ctx context.Context, names ...string) error {
 
 // Crash simultaneously disconnects the named nodes and kills their processes, and returns the time of the fault.
 // Their BPF programs stay loaded, but are unreachable. Clear removes them.
-func (c *Cluster) Crash(names ...string) (at control.Time, err error) {
+func (c *Cluster) Crash(names ...string) (at rules.Time, err error) {
 	return c.silence(syscall.SIGKILL, names)
 }
 
 // Halt is like Crash, but only stops the daemons; call Kill afterwards. Use it for timed crashes. An exiting process
 // uses milliseconds of CPU time at real-time priority, which would delay the survivors because all nodes of a lab share
 // the CPUs. On a node that has run VMs or commands, Halt is the same as Crash.
-func (c *Cluster) Halt(names ...string) (at control.Time, err error) {
+func (c *Cluster) Halt(names ...string) (at rules.Time, err error) {
 	return c.silence(syscall.SIGSTOP, names)
 }
 
 // silence disconnects the named nodes and sends a signal to their daemons.
-func (c *Cluster) silence(s syscall.Signal, names []string) (at control.Time, err error) {
+func (c *Cluster) silence(s syscall.Signal, names []string) (at rules.Time, err error) {
 	handles := make([]handle, 0, len(names))
 	defer func() {
 		for _, h := range handles {
@@ -72,7 +72,7 @@ func (c *Cluster) silence(s syscall.Signal, names []string) (at control.Time, er
 		}
 		handles = append(handles, h)
 	}
-	at = dataplane.Now()
+	at = plane.Now()
 	if err := c.network.SetGate(netlab.Closed, names...); err != nil {
 		return 0, err
 	}
@@ -249,7 +249,7 @@ func (c *Cluster) SetLoss(to, from uint32, names ...string) error {
 
 // Flip makes the links of the named nodes flap. They go down immediately, and then change state after each period.
 func (c *Cluster) Flip(period time.Duration, names ...string) error {
-	began := uint64(dataplane.Now())
+	began := uint64(plane.Now())
 	return c.network.Change(func(l *netlab.Link) { l.Flip, l.FlipBegan = uint64(period), began }, names...)
 }
 

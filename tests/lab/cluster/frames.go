@@ -8,17 +8,17 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/control"
 	"rollcall/control/rules"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
 	"rollcall/tests/lab/netlab"
 )
 
 // CapturedFrame is a protocol frame that was captured on the bridge.
 type CapturedFrame struct {
 	Node  string // Node is the node from whose port the frame arrived.
-	At    control.Time
-	Frame control.Frame
+	At    rules.Time
+	Frame rules.Frame
 }
 
 // Frames is a recording of the protocol frames that cross the bridge.
@@ -79,8 +79,8 @@ func (c *Cluster) capture(handle func(CapturedFrame)) (stop func() (lost uint32,
 	}
 	return c.network.Capture(func(p netlab.Packet) {
 		// Ignore all other traffic.
-		if frame, why := dataplane.ParseFrame(payload(p.Data), keys); why == control.ReasonNone {
-			handle(CapturedFrame{Node: p.Node, At: control.Time(p.At), Frame: frame})
+		if frame, why := wire.ParseFrame(payload(p.Data), keys); why == rules.ReasonNone {
+			handle(CapturedFrame{Node: p.Node, At: rules.Time(p.At), Frame: frame})
 		}
 	})
 }
@@ -113,7 +113,7 @@ func payload(b []byte) []byte {
 		skip += ipv4 + udp
 	case 0x86dd:
 		skip += ipv6 + udp
-	case dataplane.DefaultEtherType:
+	case plane.DefaultEtherType:
 	default:
 		return nil
 	}
@@ -137,10 +137,10 @@ type Exchange struct {
 // until its daemon is scheduled and announces the commit.
 func (f *Frames) Exchange(ballot string, seq uint64) (x Exchange) {
 	type round struct {
-		kind   control.Kind
+		kind   rules.Kind
 		number uint64
 	}
-	var frames []*control.Frame
+	var frames []*rules.Frame
 	for _, s := range f.All() {
 		if s.Frame.Ballot.String() == ballot {
 			frames = append(frames, &s.Frame)
@@ -149,10 +149,10 @@ func (f *Frames) Exchange(ballot string, seq uint64) (x Exchange) {
 	rounds, last := map[round]bool{}, quorumRound(frames, seq)
 	for _, m := range frames {
 		switch {
-		case m.Kind == control.KindPrepare:
+		case m.Kind == rules.KindPrepare:
 			x.Prepares++
 			rounds[round{m.Kind, m.Round}] = true
-		case m.Kind == control.KindPromise:
+		case m.Kind == rules.KindPromise:
 			x.Promises++
 		case m.Round > last:
 		case proposes(m, seq):
@@ -168,9 +168,9 @@ func (f *Frames) Exchange(ballot string, seq uint64) (x Exchange) {
 
 // quorumRound returns the last round that contributed a necessary vote for view seq, or math.MaxUint64 if the votes do
 // not form a joint quorum.
-func quorumRound(frames []*control.Frame, seq uint64) (round uint64) {
-	var voters control.Bitmap
-	var beat *control.Frame
+func quorumRound(frames []*rules.Frame, seq uint64) (round uint64) {
+	var voters rules.Bitmap
+	var beat *rules.Frame
 	for _, m := range frames {
 		switch {
 		case proposes(m, seq):
@@ -189,12 +189,12 @@ func quorumRound(frames []*control.Frame, seq uint64) (round uint64) {
 	return math.MaxUint64
 }
 
-func proposes(m *control.Frame, seq uint64) bool {
-	return m.Kind == control.KindBeat && m.Ask.Seq == seq && m.Ask.Committed < seq
+func proposes(m *rules.Frame, seq uint64) bool {
+	return m.Kind == rules.KindBeat && m.Ask.Seq == seq && m.Ask.Committed < seq
 }
 
-func votes(m *control.Frame, seq uint64) bool {
-	return m.Kind == control.KindEcho && m.Reply.Accepted.Ballot == m.Ballot && m.Reply.Accepted.Seq == seq
+func votes(m *rules.Frame, seq uint64) bool {
+	return m.Kind == rules.KindEcho && m.Reply.Accepted.Ballot == m.Ballot && m.Reply.Accepted.Seq == seq
 }
 
 // String lists the numbers of frames.

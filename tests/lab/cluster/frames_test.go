@@ -4,22 +4,22 @@ import (
 	"slices"
 	"testing"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // TestExchangeCountsRounds checks the counts for a group of five in which slot 0 leads and proposes view 8 without slot
 // 4. The leader needs two votes besides its own.
 func TestExchangeCountsRounds(t *testing.T) {
-	ballot := control.NewBallot(0, 2, 0)
-	frame := func(m control.Frame) []CapturedFrame { return []CapturedFrame{{Frame: m}} }
+	ballot := rules.NewBallot(0, 2, 0)
+	frame := func(m rules.Frame) []CapturedFrame { return []CapturedFrame{{Frame: m}} }
 	beat := func(round, seq, committed uint64) []CapturedFrame {
-		ask := control.Ask{Seq: seq, Committed: committed, New: control.Of(0, 1, 2, 3), Old: control.Of(0, 1, 2, 3, 4)}
-		return frame(control.Frame{Kind: control.KindBeat, Ballot: ballot, Round: round, Ask: ask})
+		ask := rules.Ask{Seq: seq, Committed: committed, New: rules.Of(0, 1, 2, 3), Old: rules.Of(0, 1, 2, 3, 4)}
+		return frame(rules.Frame{Kind: rules.KindBeat, Ballot: ballot, Round: round, Ask: ask})
 	}
 	echoes := func(round, seq uint64, from ...uint16) (all []CapturedFrame) {
 		for _, slot := range from {
-			reply := control.Reply{Accepted: control.Proposal{Ballot: ballot, Seq: seq}}
-			all = append(all, frame(control.Frame{Kind: control.KindEcho, Ballot: ballot, Round: round, From: slot, Reply: reply})...)
+			reply := rules.Reply{Accepted: rules.Proposal{Ballot: ballot, Seq: seq}}
+			all = append(all, frame(rules.Frame{Kind: rules.KindEcho, Ballot: ballot, Round: round, From: slot, Reply: reply})...)
 		}
 		return all
 	}
@@ -43,13 +43,13 @@ func TestExchangeCountsRounds(t *testing.T) {
 			Exchange{Rounds: 2, Heartbeats: 2, Replies: 3},
 		},
 		"heartbeat of another ballot": {
-			slices.Concat(frame(control.Frame{Kind: control.KindBeat, Ballot: control.NewBallot(0, 1, 4), Round: 2, Ask: control.Ask{Seq: 8}}),
+			slices.Concat(frame(rules.Frame{Kind: rules.KindBeat, Ballot: rules.NewBallot(0, 1, 4), Round: 2, Ask: rules.Ask{Seq: 8}}),
 				beat(4, 8, 7), echoes(4, 8, 1, 2)),
 			Exchange{Rounds: 1, Heartbeats: 1, Replies: 2},
 		},
 		"after an election": {
-			slices.Concat(frame(control.Frame{Kind: control.KindPrepare, Ballot: ballot, Round: 99}),
-				frame(control.Frame{Kind: control.KindPromise, Ballot: ballot, Round: 99}), beat(4, 8, 7), echoes(4, 8, 1, 2)),
+			slices.Concat(frame(rules.Frame{Kind: rules.KindPrepare, Ballot: ballot, Round: 99}),
+				frame(rules.Frame{Kind: rules.KindPromise, Ballot: ballot, Round: 99}), beat(4, 8, 7), echoes(4, 8, 1, 2)),
 			Exchange{Rounds: 2, Prepares: 1, Promises: 1, Heartbeats: 1, Replies: 2},
 		},
 	} {

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"rollcall/cmd/testbridge"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/netlab"
 	"rollcall/view/hostlist"
 )
@@ -127,8 +127,8 @@ func (o *Options) resolveSize() error {
 		if o.PerGroup != 0 {
 			o.Nodes = o.PerGroup
 		}
-		if o.Nodes < 1 || o.Nodes > control.Slots {
-			return fmt.Errorf("lab %s: invalid number of nodes %d: a group must have 1 to %d nodes", o.Lab, o.Nodes, control.Slots)
+		if o.Nodes < 1 || o.Nodes > rules.Slots {
+			return fmt.Errorf("lab %s: invalid number of nodes %d: a group must have 1 to %d nodes", o.Lab, o.Nodes, rules.Slots)
 		}
 		return nil
 	}

@@ -8,8 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/kernel"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
 	"rollcall/tests/must"
 )
 
@@ -32,48 +34,48 @@ func TestNativeXDPAnswersAcrossTheRouter(t *testing.T) {
 			})
 			keys, err := c.Keys()
 			must.Do(t, err)
-			roster := new(control.Roster)
+			roster := new(rules.Roster)
 			nodes := []*Node{c.Nodes()[0], c.Nodes()[3]}
-			planes := make([]*dataplane.Kernel, 2)
+			planes := make([]*kernel.Plane, 2)
 			for i, n := range nodes {
-				o := dataplane.Options{
-					Cluster: "test", Rails: []dataplane.Rail{{Interface: "eth0", Address: n.IPv4}}, Port: dataplane.DefaultPort,
-					DSCP: dataplane.DefaultDSCP, Attach: dataplane.AttachNative, Pacer: dataplane.PacerThread, Keys: keys,
+				o := plane.Options{
+					Cluster: "test", Rails: []plane.Rail{{Interface: "eth0", Address: n.IPv4}}, Port: plane.DefaultPort,
+					DSCP: plane.DefaultDSCP, Attach: plane.AttachNative, Pacer: plane.PacerThread, Keys: keys,
 					PinDir: filepath.Join(n.PinDir(), "test"),
 				}
 				if ipv6 {
 					o.Rails[0].Address = n.IPv6
 				}
-				var at []control.Endpoint
+				var at []rules.Endpoint
 				err := c.network.Inside(n.Name, func() (err error) {
-					if planes[i], err = dataplane.OpenKernel(o); err != nil {
+					if planes[i], err = kernel.Open(o); err != nil {
 						return err
 					}
-					at, err = dataplane.LocalEndpoints(o)
+					at, err = plane.LocalEndpoints(o)
 					return err
 				})
 				must.Do(t, err)
 				defer planes[i].Close()
 				r := snapshot(planes[i])
-				roster.Seats = append(roster.Seats, control.Entry{Slot: uint16(i), Peer: control.Peer{
+				roster.Seats = append(roster.Seats, rules.Entry{Slot: uint16(i), Peer: rules.Peer{
 					Name: n.Name, Incarnation: r.Incarnation, RPC: "x:1", Rails: at,
 				}})
 			}
-			cluster := dataplane.ClusterID("test")
+			cluster := wire.ClusterID("test")
 			for i, p := range planes {
-				for _, command := range []control.Command{
-					{Kind: control.CommandJoin, Cluster: cluster, Instance: 1, Slot: uint16(i)},
-					{Kind: control.CommandHold, Rosters: [control.HeldRosters]uint64{roster.Version()}},
+				for _, command := range []rules.Command{
+					{Kind: rules.CommandJoin, Cluster: cluster, Instance: 1, Slot: uint16(i)},
+					{Kind: rules.CommandHold, Rosters: [rules.HeldRosters]uint64{roster.Version()}},
 				} {
 					must.Do(t, p.Apply(command))
 				}
 				must.Do(t, p.Name(0, roster))
 			}
-			both, ballot := control.Of(0, 1), control.NewBallot(0, 1, 0)
+			both, ballot := rules.Of(0, 1), rules.NewBallot(0, 1, 0)
 			leader := planes[0]
-			beat := control.Command{
-				Kind: control.CommandBeat, Now: 1, Ballot: ballot, Seq: 1, New: both, Old: both, WindowNS: uint64(time.Second),
-				Beats: control.Beats{
+			beat := rules.Command{
+				Kind: rules.CommandBeat, Now: 1, Ballot: ballot, Seq: 1, New: both, Old: both, WindowNS: uint64(time.Second),
+				Beats: rules.Beats{
 					Digest: 77, Roster: roster.Version(), GraceNS: 1 << 62, IntervalUS: 10_000, Rounds: 5, LeaseUS: 35_000, Key: keys.First,
 				},
 			}
@@ -82,7 +84,7 @@ func TestNativeXDPAnswersAcrossTheRouter(t *testing.T) {
 			for try := 1; ; try++ {
 				err := c.network.Inside(nodes[0].Name, func() error { return errors.Join(leader.Apply(beat), leader.Trouble()) })
 				wake, waited := leader.Wait(leader.Now().Add(100 * time.Millisecond))
-				if waited == nil && wake[0]&control.WakeQuorum != 0 {
+				if waited == nil && wake[0]&rules.WakeQuorum != 0 {
 					return
 				}
 				if try == 100 {
@@ -93,8 +95,8 @@ func TestNativeXDPAnswersAcrossTheRouter(t *testing.T) {
 	}
 }
 
-func snapshot(p *dataplane.Kernel) *control.Register {
-	r := new(control.Register)
-	p.Snapshot(0, r, nil, control.Bitmap{})
+func snapshot(p *kernel.Plane) *rules.Register {
+	r := new(rules.Register)
+	p.Snapshot(0, r, nil, rules.Bitmap{})
 	return r
 }

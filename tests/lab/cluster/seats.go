@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view/hostlist"
 )
 
@@ -28,7 +28,7 @@ func (c *Cluster) WaitForSeats(ctx context.Context) error {
 				names, pending = append(names, in.names...), pending || in.pending
 			}
 			return fmt.Errorf("wait until %d nodes, including the founders, are top-level voters: %w; current voters: %s; change pending: %t",
-				cmp.Or(c.options.Heads, control.SeatsWanted), context.Cause(ctx), hostlist.Fold(names), pending)
+				cmp.Or(c.options.Heads, protocol.SeatsWanted), context.Cause(ctx), hostlist.Fold(names), pending)
 		}
 		last = groups
 		pause(ctx)
@@ -40,7 +40,7 @@ func (c *Cluster) seatsStable(groups map[int]groupSeats) bool {
 	if c.options.Heads > 0 {
 		return onlyHeadsAreSeated(groups)
 	}
-	up, all, fewest, most := 0, 0, control.SeatsWanted, 0
+	up, all, fewest, most := 0, 0, protocol.SeatsWanted, 0
 	for segment, in := range groups {
 		founder := c.founderOf(segment)
 		if in.pending || slices.Contains(in.up, founder) && !slices.Contains(in.names, founder) {
@@ -51,7 +51,7 @@ func (c *Cluster) seatsStable(groups map[int]groupSeats) bool {
 			fewest = min(fewest, len(in.names))
 		}
 	}
-	return up > 0 && all == min(up, control.SeatsWanted) && most < fewest+2
+	return up > 0 && all == min(up, protocol.SeatsWanted) && most < fewest+2
 }
 
 // onlyHeadsAreSeated reports whether all running nodes of group 0 have seats, and no other node has one.

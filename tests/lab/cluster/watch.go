@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -281,14 +281,14 @@ func (w *Watch) agreed(ctx context.Context, what string, names []string, also fu
 // Install records when a node installed a view.
 type Install struct {
 	Node string
-	At   control.Time
+	At   rules.Time
 }
 
 // Removal describes how nodes were removed from the cluster view. It combines the events of all survivors, whose times
 // are comparable because all nodes of a lab share one clock.
 type Removal struct {
 	// Fault is the time of the crash.
-	Fault control.Time
+	Fault rules.Time
 	// Record is the event of the leader that declared the failure. That is the group's leader, or the root if the whole
 	// group failed.
 	Record publish.EventDocument
@@ -304,14 +304,14 @@ func (r *Removal) First() Install { return r.Installs[0] }
 func (r *Removal) Last() Install { return r.Installs[len(r.Installs)-1] }
 
 // Decided returns the time from the fault to the commit of the first epoch without the nodes.
-func (r *Removal) Decided() time.Duration { return r.Since(control.Time(r.Epoch.CommitNS)) }
+func (r *Removal) Decided() time.Duration { return r.Since(rules.Time(r.Epoch.CommitNS)) }
 
 // Since returns the time from the fault to t.
-func (r *Removal) Since(t control.Time) time.Duration { return t.Since(r.Fault) }
+func (r *Removal) Since(t rules.Time) time.Duration { return t.Since(r.Fault) }
 
 // Removed waits until every survivor has installed an epoch that removes at least one of the crashed nodes. It returns
 // an error if the survivors installed conflicting views.
-func (w *Watch) Removed(ctx context.Context, fault control.Time, crashed, survivors []string) (*Removal, error) {
+func (w *Watch) Removed(ctx context.Context, fault rules.Time, crashed, survivors []string) (*Removal, error) {
 	var r *Removal
 	var conflict error
 	what := fmt.Sprintf("%d nodes have removed %s", len(survivors), hostlist.Fold(crashed))
@@ -335,14 +335,14 @@ func (w *Watch) sameGroup(a, b string) bool {
 // removal builds a Removal from the survivors' events. It returns nil, nil until every survivor has installed the epoch
 // and the root has reported the commit. If group is set, the crashed nodes' group has survivors, and its leader must
 // have reported a commit too.
-func removal(fault control.Time, crashed []string, group, hasVMs bool, states map[string]NodeState) (*Removal, error) {
+func removal(fault rules.Time, crashed []string, group, hasVMs bool, states map[string]NodeState) (*Removal, error) {
 	r := &Removal{Fault: fault}
 	var first *publish.EventDocument
 	for name, s := range states {
 		var installed *publish.EventDocument
 		for i := range s.Events {
 			e := &s.Events[i]
-			if e.Kind != "installed" || control.Time(e.InstallNS) < fault ||
+			if e.Kind != "installed" || rules.Time(e.InstallNS) < fault ||
 				!slices.ContainsFunc(e.Removed, func(n string) bool { return slices.Contains(crashed, n) }) {
 				continue
 			}
@@ -368,7 +368,7 @@ func removal(fault control.Time, crashed []string, group, hasVMs bool, states ma
 			return nil, fmt.Errorf("survivors disagree: %s installed %d.%d %s, %s installed %d.%d %s",
 				first.Node, first.Instance, first.To, first.Hash, e.Node, e.Instance, e.To, e.Hash)
 		}
-		r.Installs = append(r.Installs, Install{Node: name, At: control.Time(installed.InstallNS)})
+		r.Installs = append(r.Installs, Install{Node: name, At: rules.Time(installed.InstallNS)})
 	}
 	if r.Epoch.Level == 0 || !group {
 		r.Record = r.Epoch

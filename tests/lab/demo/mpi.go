@@ -11,8 +11,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/jobs"
 	"rollcall/view/hostlist"
@@ -73,7 +73,7 @@ type crashedJob struct {
 
 // moment is one line of a job's timeline.
 type moment struct {
-	at         control.Time
+	at         rules.Time
 	what, note string
 }
 
@@ -109,7 +109,7 @@ func startAndCrash(ctx context.Context, out io.Writer, site *jobs.Site, command 
 	return j, j.Release()
 }
 
-func (j *crashedJob) add(at control.Time, what, format string, args ...any) {
+func (j *crashedJob) add(at rules.Time, what, format string, args ...any) {
 	j.moments = append(j.moments, moment{at, what, fmt.Sprintf(format, args...)})
 }
 
@@ -171,7 +171,7 @@ func showHang(ctx context.Context, out io.Writer, site *jobs.Site) error {
 	if !j.script.Running() || len(events.Of(jobs.Result)) > 0 {
 		return fmt.Errorf("the job did not hang; its output:\n%s", j.Printed())
 	}
-	j.add(dataplane.Now(), "job still hangs", "%d ranks wait for %s in step %d; the demo gives up",
+	j.add(plane.Now(), "job still hangs", "%d ranks wait for %s in step %d; the demo gives up",
 		len(blocked), crashedNode, events.Of(jobs.Step).Last().Value)
 	return j.print(out)
 }

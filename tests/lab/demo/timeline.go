@@ -6,7 +6,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/cluster"
 )
 
@@ -16,7 +16,7 @@ func printTimeline(out io.Writer, r *cluster.Removal, x cluster.Exchange) error 
 	l := newTimeline(out, r, "link cut and daemon halted")
 	l.missed()
 	l.verdict()
-	l.at("new view committed", control.Time(e.CommitNS), fmt.Sprintf("epoch %d replaces epoch %d", e.To, e.From))
+	l.at("new view committed", rules.Time(e.CommitNS), fmt.Sprintf("epoch %d replaces epoch %d", e.To, e.From))
 	l.installs()
 	fmt.Fprintf(l, "  consensus rounds\t%9d\t%s\n", e.RoundsUsed, x)
 	return l.Flush()
@@ -30,10 +30,10 @@ func printGroupsTimeline(out io.Writer, r *cluster.Removal) error {
 	l.missed()
 	l.verdict()
 	if g := &r.Record; !g.Top {
-		l.at("group view committed", control.Time(g.CommitNS), fmt.Sprintf("view %d of group %d replaces view %d", g.To, g.Group, g.From))
+		l.at("group view committed", rules.Time(g.CommitNS), fmt.Sprintf("view %d of group %d replaces view %d", g.To, g.Group, g.From))
 		rounds += fmt.Sprintf(", after %d in the group", g.RoundsUsed)
 	}
-	l.at("cluster view committed", control.Time(e.CommitNS), fmt.Sprintf("epoch %d replaces epoch %d, led by %s", e.To, e.From, e.Leader))
+	l.at("cluster view committed", rules.Time(e.CommitNS), fmt.Sprintf("epoch %d replaces epoch %d, led by %s", e.To, e.From, e.Leader))
 	l.installs()
 	fmt.Fprintf(l, "  consensus rounds\t%9d\t%s\n", e.RoundsUsed, rounds)
 	return l.Flush()
@@ -51,26 +51,26 @@ func newTimeline(out io.Writer, r *cluster.Removal, fault string) timeline {
 	return l
 }
 
-func (t timeline) at(what string, at control.Time, note string) {
+func (t timeline) at(what string, at rules.Time, note string) {
 	fmt.Fprintf(t, "  %s\t%9s\t%s\n", what, milliseconds(t.Since(at)), note)
 }
 
 func (t timeline) missed() {
 	if t.Record.LastEvidenceNS != 0 {
-		t.at("first missed round", control.Time(t.Record.LastEvidenceNS), "no reply to "+t.Record.Leader)
+		t.at("first missed round", rules.Time(t.Record.LastEvidenceNS), "no reply to "+t.Record.Leader)
 	}
 }
 
 func (t timeline) verdict() {
 	if t.Record.VerdictNS != 0 {
-		t.at("declared failed", control.Time(t.Record.VerdictNS), t.Record.Why)
+		t.at("declared failed", rules.Time(t.Record.VerdictNS), t.Record.Why)
 	}
 }
 
 // failover writes the lines for the view that removed a host, and for the restart of each of its VMs.
 func (t timeline) failover(starts []vmStart) {
 	t.verdict()
-	t.at("new view committed", control.Time(t.Record.CommitNS), fmt.Sprintf("epoch %d assigns the VMs to other hosts", t.Record.To))
+	t.at("new view committed", rules.Time(t.Record.CommitNS), fmt.Sprintf("epoch %d assigns the VMs to other hosts", t.Record.To))
 	for _, s := range starts {
 		t.at("restarted "+s.vm, s.at, "on "+s.host)
 	}

@@ -14,8 +14,9 @@ import (
 	"strconv"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/fence"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 	"rollcall/view/hostlist"
@@ -110,7 +111,7 @@ func (s *vmSession) vmsOn(host string) (names []string) {
 // vmStart records when a VM's process was started on a new host.
 type vmStart struct {
 	vm, host string
-	at       control.Time
+	at       rules.Time
 }
 
 // waitForFailover waits until the named VMs are running on hosts other than from.
@@ -135,7 +136,7 @@ func (s *vmSession) waitForFailover(ctx context.Context, names []string, from st
 }
 
 // startTime returns the start time of a VM's process, as recorded by rollcall-vmd.
-func (s *vmSession) startTime(m *publish.VirtualMachine) (control.Time, error) {
+func (s *vmSession) startTime(m *publish.VirtualMachine) (rules.Time, error) {
 	const tick = 10 * time.Millisecond // This is the clock tick of proc_pid_stat(5).
 	note, err := os.ReadFile(filepath.Join(s.node(m.Host).VMDir(), fmt.Sprintf("%s.%d", m.Name, m.ID), "process"))
 	if err != nil {
@@ -146,7 +147,7 @@ func (s *vmSession) startTime(m *publish.VirtualMachine) (control.Time, error) {
 		return 0, err
 	}
 	ticks, err := strconv.ParseUint(process.Born, 10, 64)
-	return control.Time(ticks * uint64(tick)), err
+	return rules.Time(ticks * uint64(tick)), err
 }
 
 // observer returns a client for the Rollcall daemon inside a VM on the spared host.
@@ -177,7 +178,7 @@ func (s *vmSession) fencedFrames(host string, names []string) (dropped uint64, e
 			if !slices.Contains(names, m.Name) {
 				continue
 			}
-			c, err := dataplane.CountFenced(fmt.Sprintf("vm%d", m.ID))
+			c, err := fence.Count(fmt.Sprintf("vm%d", m.ID))
 			if err != nil {
 				return err
 			}
@@ -253,7 +254,7 @@ func (o *observer) follow(ctx context.Context, ok func(*publish.Document) bool) 
 // absence records when VMs left and rejoined the view of the other VMs.
 type absence struct {
 	gone, back     *publish.Document
-	goneAt, backAt control.Time
+	goneAt, backAt rules.Time
 	err            error
 }
 
@@ -263,9 +264,9 @@ func (o *observer) watchAbsence(ctx context.Context, total int, lost []string) <
 	go func() {
 		var a absence
 		if a.gone, a.err = o.waitForView(ctx, total-len(lost), lost...); a.err == nil {
-			a.goneAt = dataplane.Now()
+			a.goneAt = plane.Now()
 			a.back, a.err = o.waitForView(ctx, total)
-			a.backAt = dataplane.Now()
+			a.backAt = plane.Now()
 		}
 		result <- a
 	}()
@@ -275,7 +276,7 @@ func (o *observer) watchAbsence(ctx context.Context, total int, lost []string) <
 // lastFrame records when the last frame from a host's VMs was captured. Only the capture may access it until the
 // capture is stopped.
 type lastFrame struct {
-	last   control.Time
+	last   rules.Time
 	frames int
 	steady chan struct{} // steady is closed once frames are arriving regularly.
 }
@@ -289,7 +290,7 @@ func (l *lastFrame) record(p netlab.Packet) {
 	if len(p.Data) < from+2 || p.Data[from] != 0x02 || p.Data[from+1] != 0x76 {
 		return
 	}
-	l.last = control.Time(p.At)
+	l.last = rules.Time(p.At)
 	if l.frames++; l.frames == steadyFrames {
 		close(l.steady)
 	}

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 	"rollcall/view/hostlist"
@@ -169,13 +169,13 @@ func (s *vmSession) disconnect(ctx context.Context, victim string) error {
 // cutAndWait waits until the VMs answer pings, disconnects their host, and waits until other hosts have restarted them.
 func (s *vmSession) cutAndWait(
 	ctx context.Context, victim string, lost []string, captured *lastFrame,
-) (fault control.Time, r *cluster.Removal, starts []vmStart, err error) {
+) (fault rules.Time, r *cluster.Removal, starts []vmStart, err error) {
 	select {
 	case <-captured.steady:
 	case <-ctx.Done():
 		return 0, nil, nil, fmt.Errorf("wait for the VMs to answer pings: %w", context.Cause(ctx))
 	}
-	fault = dataplane.Now()
+	fault = plane.Now()
 	if err = s.cluster.CutRail(0, netlab.Closed, victim); err == nil {
 		r, err = s.watch.Removed(ctx, fault, []string{victim}, cluster.Without(s.alive, victim))
 	}

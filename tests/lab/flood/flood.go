@@ -15,8 +15,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
 	"rollcall/tests/lab/cluster"
 )
 
@@ -92,9 +93,9 @@ func packets(ctx context.Context, c *cluster.Cluster, kind string) (all [][]byte
 	switch kind {
 	case "garbage":
 		for range packetsMax {
-			b := make([]byte, 1+rand.IntN(2*dataplane.FrameLen))
+			b := make([]byte, 1+rand.IntN(2*wire.FrameLen))
 			if rand.IntN(2) == 0 {
-				b = make([]byte, dataplane.FrameLen)
+				b = make([]byte, wire.FrameLen)
 			}
 			for i := range b {
 				b[i] = byte(rand.Uint32())
@@ -111,7 +112,7 @@ func packets(ctx context.Context, c *cluster.Cluster, kind string) (all [][]byte
 		return nil, err
 	}
 	if kind == "forged" {
-		keys = &dataplane.Keys{}
+		keys = &wire.Keys{}
 		for number := range keys.Slots {
 			crand.Read(keys.Slots[number][:])
 		}
@@ -122,13 +123,13 @@ func packets(ctx context.Context, c *cluster.Cluster, kind string) (all [][]byte
 	}
 	for i := range seen {
 		f := seen[i].Frame
-		if kind == "replayed" && f.Kind != control.KindBeat && f.Kind != control.KindEcho {
+		if kind == "replayed" && f.Kind != rules.KindBeat && f.Kind != rules.KindEcho {
 			continue // Nodes answer probes and prepares regardless of their age.
 		}
 		if kind == "foreign" {
 			f.Cluster++
 		}
-		all = append(all, dataplane.AppendFrame(nil, &f, keys))
+		all = append(all, wire.AppendFrame(nil, &f, keys))
 	}
 	if len(all) == 0 {
 		return nil, errors.New("no protocol frames were captured for the flood; check that the cluster is running")
@@ -143,7 +144,7 @@ func dial(c *cluster.Cluster, from string, to *cluster.Node) (fd int, err error)
 		if c.Options().IPv6 {
 			ip = to.IPv6.AsSlice()
 		}
-		conn, err := net.Dial("udp", net.JoinHostPort(ip.String(), strconv.Itoa(dataplane.DefaultPort)))
+		conn, err := net.Dial("udp", net.JoinHostPort(ip.String(), strconv.Itoa(plane.DefaultPort)))
 		if err != nil {
 			return err
 		}

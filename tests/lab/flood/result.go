@@ -3,7 +3,7 @@ package flood
 import (
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // drainTimeout limits the wait for frames that are still queued when a flood ends.
@@ -25,7 +25,7 @@ type Result struct {
 
 // Refused returns the number of frames that the target rejected.
 func (r *Result) Refused() (n uint64) {
-	for reason := range control.Reasons {
+	for reason := range rules.Reasons {
 		if reason.Refuses() {
 			n += r.Counted[reason.String()]
 		}
@@ -42,12 +42,12 @@ func (r *Result) Missing() uint64 {
 	case "garbage":
 		counted = r.Refused()
 	case "forged":
-		counted = r.Counted[control.ReasonBadTag.String()]
+		counted = r.Counted[rules.ReasonBadTag.String()]
 	case "foreign":
-		counted = r.Counted[control.ReasonBadCluster.String()]
+		counted = r.Counted[rules.ReasonBadCluster.String()]
 	case "replayed":
 		// A replayed heartbeat of the current round is answered again, which is harmless.
-		counted = r.Refused() + r.Counted[control.ReasonBeatRepeated.String()]
+		counted = r.Refused() + r.Counted[rules.ReasonBeatRepeated.String()]
 	}
 	return r.Sent - min(r.Sent, counted+r.Dropped)
 }

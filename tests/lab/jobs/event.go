@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // Kind is the type of an event.
@@ -24,7 +24,7 @@ const (
 
 // Event is one line of a job's file "events". The line contains the exported fields in this order, separated by spaces.
 type Event struct {
-	At    control.Time
+	At    rules.Time
 	Node  string
 	PID   int
 	Kind  Kind
@@ -63,7 +63,7 @@ func (l Events) filter(keep func(Event) bool) (kept Events) {
 func (l Events) Of(k Kind) Events { return l.filter(func(e Event) bool { return e.Kind == k }) }
 
 // After returns the events that happened after t.
-func (l Events) After(t control.Time) Events { return l.filter(func(e Event) bool { return e.At > t }) }
+func (l Events) After(t rules.Time) Events { return l.filter(func(e Event) bool { return e.At > t }) }
 
 // Last returns the latest event. The list must not be empty.
 func (l Events) Last() Event { return l[len(l)-1] }

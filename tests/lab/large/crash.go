@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/crashes"
 	"rollcall/view"
@@ -46,7 +46,7 @@ func (r *run) crash(ctx context.Context, f crashes.GroupFault, formed *view.View
 	if err != nil {
 		return err
 	}
-	found := dataplane.Now()
+	found := plane.Now()
 	if names := rejoined(formed, v); len(names) > 0 {
 		return fmt.Errorf("the healthy nodes %s were removed and have rejoined; check whether the host is overloaded", hostlist.Fold(names))
 	}

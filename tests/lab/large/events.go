@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/cluster"
 	"rollcall/view/publish"
 )
@@ -20,7 +20,7 @@ const eventsTimeout = time.Minute
 
 // lastRemoval returns when the last survivor published a view without the victims of a crash. It reads the daemons'
 // files, because the API would make each daemon ask other daemons for the reasons of its events.
-func (r *run) lastRemoval(ctx context.Context, victims []string, crash control.Time) (last control.Time, err error) {
+func (r *run) lastRemoval(ctx context.Context, victims []string, crash rules.Time) (last rules.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
 	defer cancel()
 	for _, name := range r.alive {
@@ -38,7 +38,7 @@ func (r *run) lastRemoval(ctx context.Context, victims []string, crash control.T
 }
 
 // awaitRemoval reads a file of events until removalTime has a result.
-func awaitRemoval(ctx context.Context, path string, victims []string, crash control.Time) (control.Time, error) {
+func awaitRemoval(ctx context.Context, path string, victims []string, crash rules.Time) (rules.Time, error) {
 	for {
 		events, err := os.ReadFile(path)
 		if at, found := removalTime(events, victims, crash); found {
@@ -51,14 +51,14 @@ func awaitRemoval(ctx context.Context, path string, victims []string, crash cont
 }
 
 // removalTime returns when a daemon published the first epoch after a crash that lacks all its victims.
-func removalTime(events []byte, victims []string, crash control.Time) (at control.Time, found bool) {
+func removalTime(events []byte, victims []string, crash rules.Time) (at rules.Time, found bool) {
 	for line := range bytes.Lines(events) {
 		var e publish.EventDocument
 		// Most events are joins, and decoding them for a thousand nodes would take seconds.
 		if !bytes.Contains(line, []byte(`"removed"`)) || json.Unmarshal(line, &e) != nil {
 			continue
 		}
-		if at = control.Time(e.InstallNS); e.Top && crash.Before(at) {
+		if at = rules.Time(e.InstallNS); e.Top && crash.Before(at) {
 			if victims = cluster.Without(victims, e.Removed...); len(victims) == 0 {
 				return at, true
 			}

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 func TestRemovalTimeNeedsEpochsThatRemoveAllVictims(t *testing.T) {
@@ -14,7 +14,7 @@ func TestRemovalTimeNeedsEpochsThatRemoveAllVictims(t *testing.T) {
 {"top":true,"removed":["b"],"install_ns":40}
 {"top":true,"removed":["a"],"install_ns":30}
 {"top":true,"removed":["c"],"install_ns":50`
-	for victims, want := range map[string]control.Time{"a": 30, "a b": 40, "a c": 0} {
+	for victims, want := range map[string]rules.Time{"a": 30, "a b": 40, "a c": 0} {
 		if got, found := removalTime([]byte(events), strings.Fields(victims), crash); got != want || found != (want != 0) {
 			t.Errorf("%s: got %d, %v, want %d", victims, got, found, want)
 		}

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/cluster"
 )
 
@@ -62,7 +62,7 @@ func build(o Options, simulated int) (*lab, error) {
 func (l *lab) addSimulatedGroups() error {
 	var groups []byte
 	for g := range groupsOf(l.simulated) {
-		first, last := g*control.Slots, min((g+1)*control.Slots, l.simulated)-1
+		first, last := g*rules.Slots, min((g+1)*rules.Slots, l.simulated)-1
 		groups = fmt.Appendf(groups, "\n[[group]]\nid = %d\nnodes = \"p[%s-%s]\"\n",
 			len(l.founders)+g, simulatedName(first)[1:], simulatedName(last)[1:])
 	}

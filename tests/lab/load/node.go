@@ -17,7 +17,9 @@ import (
 
 	"rollcall/cmd/testbridge"
 	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 )
 
 // simulatedNode is a control.Host with its own RPC sender, server, address and certificate. It has no data plane, so it
@@ -28,13 +30,13 @@ type simulatedNode struct {
 
 	mu        sync.Mutex
 	host      *control.Host
-	booted    control.Time // booted is the time at which the node boots, or zero until that is scheduled.
-	registers [control.Places]control.Register
+	booted    rules.Time // booted is the time at which the node boots, or zero until that is scheduled.
+	registers [rules.Places]rules.Register
 	timer     *time.Timer
 }
 
 // open creates the node and opens its port until ctx ends. The node sends nothing before it boots.
-func (n *simulatedNode) open(ctx context.Context, cfg control.HostConfig, at netip.AddrPort) error {
+func (n *simulatedNode) open(ctx context.Context, cfg protocol.HostConfig, at netip.AddrPort) error {
 	c := n.simulator
 	identity, err := testbridge.NewRPCIdentity(c.ring, cfg.Cluster, cfg.Self.Name)
 	if err != nil {
@@ -55,7 +57,7 @@ func (n *simulatedNode) open(ctx context.Context, cfg control.HostConfig, at net
 		return fmt.Errorf("open the port of %s: %w", cfg.Self.Name, err)
 	}
 
-	for place := range control.Place(control.Places) {
+	for place := range rules.Place(rules.Places) {
 		keys := c.keys.Command(place)
 		n.registers[place].Incarnation = rand.Uint64() | 1
 		n.registers[place].Apply(&keys)
@@ -65,11 +67,11 @@ func (n *simulatedNode) open(ctx context.Context, cfg control.HostConfig, at net
 }
 
 // bootAt schedules the node's first step.
-func (n *simulatedNode) bootAt(at control.Time) {
+func (n *simulatedNode) bootAt(at rules.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.booted = at
-	n.timer = time.AfterFunc(at.Since(dataplane.Now()), func() { n.step(nil) })
+	n.timer = time.AfterFunc(at.Since(plane.Now()), func() { n.step(nil) })
 }
 
 // serve opens the node's port until ctx ends.
@@ -99,27 +101,27 @@ func dropConnections(ctx context.Context, at netip.AddrPort) error {
 }
 
 // take processes a message from a real daemon.
-func (n *simulatedNode) take(m control.Message, processed func()) error {
+func (n *simulatedNode) take(m protocol.Message, processed func()) error {
 	defer processed()
 	n.sender.ReceivedFrom(&m.From)
-	if m.Kind == control.MessageAnswer {
+	if m.Kind == protocol.MessageAnswer {
 		n.simulator.answers.Add(1)
 	}
-	if m.Kind == control.MessageAnswer || m.Kind == control.MessageJoin {
+	if m.Kind == protocol.MessageAnswer || m.Kind == protocol.MessageJoin {
 		n.step(&m)
 	}
 	return nil
 }
 
 // step runs the daemon's logic once, with a message or for a deadline, and sends the resulting messages.
-func (n *simulatedNode) step(m *control.Message) {
+func (n *simulatedNode) step(m *protocol.Message) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	now := dataplane.Now()
+	now := plane.Now()
 	if n.booted == 0 || m != nil && now.Before(n.booted) {
 		return
 	}
-	out := n.host.Step(now, control.HostInput{Registers: &n.registers, Tallies: new([control.Levels]*control.Tally), Message: m})
+	out := n.host.Step(now, protocol.HostInput{Registers: &n.registers, Tallies: new([rules.Levels]*rules.Tally), Message: m})
 	for _, e := range out.Messages {
 		n.send(e)
 	}
@@ -128,7 +130,7 @@ func (n *simulatedNode) step(m *control.Message) {
 
 // send sends a message. Messages between simulated nodes stay in memory, because they cost the founders of a real
 // cluster nothing, whereas here their TLS handshakes would saturate the host.
-func (n *simulatedNode) send(e control.Envelope) {
+func (n *simulatedNode) send(e protocol.Envelope) {
 	switch other := n.simulator.nodes[e.To]; {
 	case other == nil:
 		n.simulator.requests.Add(1)

@@ -14,8 +14,10 @@ import (
 	"time"
 
 	"rollcall/cmd/testbridge"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
+	"rollcall/dataplane/wire"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 )
@@ -55,7 +57,7 @@ type simulator struct {
 	SimulatorConfig
 	cfg  *testbridge.Config
 	ring testbridge.KeyRing
-	keys *dataplane.Keys
+	keys *wire.Keys
 	// nodes is keyed by RPC address and by "name:port". It does not change after the first boot.
 	nodes map[string]*simulatedNode
 	fail  context.CancelCauseFunc
@@ -67,8 +69,8 @@ func simulatedName(i int) string { return fmt.Sprintf("p%05d", i+1) }
 
 func simulatedAddress(i int) netip.AddrPort {
 	a := netlab.SimulatedPrefix.Addr().As4()
-	a[2], a[3] = byte(1+i/control.Slots), byte(i)
-	return netip.AddrPortFrom(netip.AddrFrom4(a), dataplane.DefaultPort)
+	a[2], a[3] = byte(1+i/rules.Slots), byte(i)
+	return netip.AddrPortFrom(netip.AddrFrom4(a), plane.DefaultPort)
 }
 
 // Simulate is the main function of the simulator process. It reads a SimulatorConfig as JSON and boots the nodes. Then
@@ -120,7 +122,7 @@ func (s *simulator) prepare() (err error) {
 	for i := range s.Nodes {
 		p := &simulatedNode{simulator: s}
 		s.nodes[simulatedAddress(i).String()] = p
-		s.nodes[net.JoinHostPort(simulatedName(i), strconv.Itoa(dataplane.DefaultPort))] = p
+		s.nodes[net.JoinHostPort(simulatedName(i), strconv.Itoa(plane.DefaultPort))] = p
 	}
 	s.keys, err = s.ring.FrameKeys()
 	return err
@@ -146,9 +148,9 @@ func (s *simulator) open(ctx context.Context) error {
 	shared := s.sharedConfig()
 	groups := s.cfg.Groups[len(s.cfg.Groups)-groupsOf(s.Nodes):]
 	for i := range s.Nodes {
-		cfg, at, group := shared, simulatedAddress(i), &groups[i/control.Slots]
+		cfg, at, group := shared, simulatedAddress(i), &groups[i/rules.Slots]
 		cfg.Group, cfg.Allowed = group.ID, group.Nodes
-		cfg.Self = control.Peer{Name: simulatedName(i), RPC: at.String(), Rails: []control.Endpoint{{UDP: at}}}
+		cfg.Self = rules.Peer{Name: simulatedName(i), RPC: at.String(), Rails: []rules.Endpoint{{UDP: at}}}
 		if err := s.nodes[at.String()].open(ctx, cfg, at); err != nil {
 			return err
 		}
@@ -158,20 +160,20 @@ func (s *simulator) open(ctx context.Context) error {
 
 // boot starts the nodes one after the other, and returns when the last has started.
 func (s *simulator) boot(ctx context.Context) {
-	first := dataplane.Now()
+	first := plane.Now()
 	for i := range s.Nodes {
 		s.nodes[simulatedAddress(i).String()].bootAt(first.Add(time.Duration(i) * bootEvery))
 	}
 	cluster.Sleep(ctx, time.Duration(s.Nodes)*bootEvery)
 }
 
-func groupsOf(nodes int) int { return (nodes + control.Slots - 1) / control.Slots }
+func groupsOf(nodes int) int { return (nodes + rules.Slots - 1) / rules.Slots }
 
 // sharedConfig returns the settings that joining depends on and that are equal for all simulated nodes.
-func (s *simulator) sharedConfig() control.HostConfig {
+func (s *simulator) sharedConfig() protocol.HostConfig {
 	cfg := s.cfg
-	h := control.HostConfig{Top: 1, Config: control.Config{
-		Cluster: cfg.Cluster, ClusterID: dataplane.ClusterID(cfg.Cluster), Founders: cfg.Founders, Contacts: cfg.Contacts,
+	h := protocol.HostConfig{Top: 1, Config: protocol.Config{
+		Cluster: cfg.Cluster, ClusterID: wire.ClusterID(cfg.Cluster), Founders: cfg.Founders, Contacts: cfg.Contacts,
 		Interval: cfg.Interval, Rounds: cfg.Rounds, JoinWindow: cfg.JoinWindow, FoundWait: cfg.FoundWait,
 	}}
 	if s.Direct {

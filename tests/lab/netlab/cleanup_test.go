@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"testing"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/must"
 )
 
@@ -17,7 +17,7 @@ func TestCleanupSparesProductionPins(t *testing.T) {
 	must.Do(t, err)
 	matchesLab := false
 	for _, pattern := range regexp.MustCompile(bpffs+`/\S*\*`).FindAllString(string(script), -1) {
-		for _, production := range []string{dataplane.DefaultPinDir, filepath.Join(dataplane.DefaultPinDir, "cluster")} {
+		for _, production := range []string{plane.DefaultPinDir, filepath.Join(plane.DefaultPinDir, "cluster")} {
 			if ok, _ := filepath.Match(pattern, production); ok {
 				t.Errorf("pattern %s in .ci/run matches %s", pattern, production)
 			}

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // Interface is the name of each node's interface on the first rail. See also Node.Interface.
@@ -291,7 +291,7 @@ func (n *Network) change(rails []int, change func(*Link), names []string) error 
 }
 
 // ChangedAt returns when this process last changed a link, or 0 if it has changed none.
-func (n *Network) ChangedAt() control.Time { return control.Time(n.gates.writtenAt.Load()) }
+func (n *Network) ChangedAt() rules.Time { return rules.Time(n.gates.writtenAt.Load()) }
 
 // Link returns the state of a node's link on the first rail.
 func (n *Network) Link(name string) (Link, error) {
@@ -303,7 +303,7 @@ func (n *Network) Link(name string) (Link, error) {
 }
 
 // MaxRails is the largest number of interfaces per node.
-const MaxRails = control.RailsMax
+const MaxRails = rules.RailsMax
 
 // railIndexes is the offset between the interface indexes of consecutive rails.
 const railIndexes = 2000

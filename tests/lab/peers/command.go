@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/cluster"
 )
 
@@ -30,9 +30,9 @@ func (words Command) command(c *cluster.Cluster, n *cluster.Node) *exec.Cmd {
 
 func (Command) parse(_ *cluster.Cluster, line string) []change {
 	var c struct {
-		Kind string       `json:"kind"`
-		Node string       `json:"node"`
-		AtNS control.Time `json:"at_ns"`
+		Kind string     `json:"kind"`
+		Node string     `json:"node"`
+		AtNS rules.Time `json:"at_ns"`
 	}
 	if json.Unmarshal([]byte(line), &c) != nil {
 		return nil

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 )
 
@@ -94,7 +94,7 @@ func (s Corosync) config(nodes []*cluster.Node) string {
 }
 
 func (Corosync) parse(c *cluster.Cluster, line string) []change {
-	return parseMembership(line, c.Names(), time.Now(), dataplane.Now())
+	return parseMembership(line, c.Names(), time.Now(), plane.Now())
 }
 
 // membershipLine matches the log line with which corosync reports a new ring, before it synchronizes its services. The
@@ -103,7 +103,7 @@ var membershipLine = regexp.MustCompile(`(\d\d:\d\d:\d\d\.\d+) .*A new membershi
 
 // parseMembership returns the changes in a log line, with removals first, because a node that restarted is in both
 // lists. Node 1 is names[0]. The arguments wall and boot are the current time on the two clocks.
-func parseMembership(line string, names []string, wall time.Time, boot control.Time) (changes []change) {
+func parseMembership(line string, names []string, wall time.Time, boot rules.Time) (changes []change) {
 	match := membershipLine.FindStringSubmatch(line)
 	if match == nil {
 		return nil

@@ -7,13 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 var (
 	exampleNames = []string{"n01", "n02", "n03"}
 	exampleWall  = time.Date(2026, 3, 2, 0, 0, 0, 20e6, time.UTC)
-	exampleBoot  = control.Time(time.Hour)
+	exampleBoot  = rules.Time(time.Hour)
 )
 
 const ringPrefix = "Mar 02 00:00:00.015 notice  [TOTEM ] A new membership (1.1d) was formed. Members"

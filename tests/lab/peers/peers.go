@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"rollcall/cmd/testbridge"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/cluster"
 )
 
@@ -31,7 +31,7 @@ type Service interface {
 type change struct {
 	node    string
 	removed bool
-	at      control.Time
+	at      rules.Time
 }
 
 // Peers manages one agent of the other service on each node. The agents are exposed to the same faults as the daemons.
@@ -57,7 +57,7 @@ type agent struct {
 // Removal records that the agent on node By removed Node from its member list.
 type Removal struct {
 	By, Node string
-	At       control.Time
+	At       rules.Time
 }
 
 // Run starts an agent on every node. The program string is a path followed by optional arguments. If it is empty, Run
@@ -237,7 +237,7 @@ func (p *Peers) CheckRunning() error {
 }
 
 // Removals returns the removals since the given time.
-func (p *Peers) Removals(after control.Time) []Removal {
+func (p *Peers) Removals(after rules.Time) []Removal {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(p.removed), func(r Removal) bool { return r.At.Before(after) })
@@ -245,7 +245,7 @@ func (p *Peers) Removals(after control.Time) []Removal {
 
 // WaitForRemoval waits until another agent has removed the victim, and returns the time of the removal. It returns 0 on
 // timeout.
-func (p *Peers) WaitForRemoval(ctx context.Context, victim string, fault control.Time) (at control.Time) {
+func (p *Peers) WaitForRemoval(ctx context.Context, victim string, fault rules.Time) (at rules.Time) {
 	if p == nil {
 		return 0
 	}
@@ -265,7 +265,7 @@ func (p *Peers) WaitForRemoval(ctx context.Context, victim string, fault control
 
 // WaitForAll waits until no other agent lists the victim, and returns the time of the last removal since the fault. It
 // returns 0 if ctx is done first.
-func (p *Peers) WaitForAll(ctx context.Context, victim string, fault control.Time) (last control.Time) {
+func (p *Peers) WaitForAll(ctx context.Context, victim string, fault rules.Time) (last rules.Time) {
 	removed := p.until(ctx, func() bool {
 		for name, a := range p.agents {
 			if name != victim && a.list[victim] {

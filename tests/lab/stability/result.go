@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view/publish"
 )
 
@@ -24,11 +24,11 @@ type result struct {
 	wrong               []string // wrong lists the findings that blame anything but faulty nodes.
 }
 
-func measure(events []publish.EventDocument, began control.Time, faulty []string) *result {
+func measure(events []publish.EventDocument, began rules.Time, faulty []string) *result {
 	r := &result{faulty: faulty, out: map[string]bool{}, named: map[string]bool{}, removed: map[string]bool{}}
 	for i := range events {
 		e := &events[i]
-		switch at := control.Time(e.AtNS); {
+		switch at := rules.Time(e.AtNS); {
 		case at.Before(began):
 		case e.Kind == "installed" && e.Top:
 			r.addView(e, at.Since(began))

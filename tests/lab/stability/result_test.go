@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view/publish"
 )
 
@@ -22,7 +22,7 @@ func TestMeasureSeparatesFaultyAndHealthyNodes(t *testing.T) {
 	r := measure([]publish.EventDocument{
 		view(9, 1, 2, "early", ""), view(11, 2, 3, "a", ""), view(12, 3, 5, "b c", ""), view(17, 5, 6, "", "a c"),
 		finding("a"), finding("c"),
-	}, control.Time(10*second), []string{"a", "b"})
+	}, rules.Time(10*second), []string{"a", "b"})
 	var row strings.Builder
 	r.print(&row, "x")
 	if want := "| x | 2.0 s | 4 | 7.0 s | 1 | 1 | 1 | 1 | 1 |\n"; row.String() != want || r.check("x") == nil {

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 )
@@ -97,7 +97,7 @@ func (e experiment) run(ctx context.Context, p Plan) (r *result, err error) {
 		return nil, err
 	}
 	defer w.Stop()
-	began := dataplane.Now()
+	began := plane.Now()
 	if err := e.apply(ctx, c, faulty); err != nil {
 		return nil, err
 	}

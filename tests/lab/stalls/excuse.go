@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // Failure describes the first failed expectation of a test with a real cluster.
@@ -14,8 +14,8 @@ type Failure struct {
 
 	// StepBegan is when the test last changed the cluster by causing or repairing a fault, or else when it got the
 	// running cluster. The failed expectation is about the cluster's reaction to that step.
-	StepBegan control.Time
-	At        control.Time  // At is when the test reported the failure.
+	StepBegan rules.Time
+	At        rules.Time    // At is when the test reported the failure.
 	Timeout   time.Duration // Timeout is how long the test waits for an expected event.
 
 	Verdicts []Verdict // Verdicts lists the verdicts from when the test got the running cluster.
@@ -24,7 +24,7 @@ type Failure struct {
 // Verdict is a removal or an election. A test may notice an unexpected verdict only several steps later, such as in a
 // wait for the old leader.
 type Verdict struct {
-	At control.Time
+	At rules.Time
 	// WasExpected is true if the test waited for the removal of the nodes that the verdict removed or deposed.
 	WasExpected bool
 }

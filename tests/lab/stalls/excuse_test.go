@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 func TestOnlyAnOverlappingStallExcuses(t *testing.T) {
@@ -13,7 +13,7 @@ func TestOnlyAnOverlappingStallExcuses(t *testing.T) {
 		inStep  = "the computer stalled for 10ms during the step that failed"
 		verdict = -5 * time.Second // All times count from the beginning of the step.
 	)
-	step := control.Time(time.Hour)
+	step := rules.Time(time.Hour)
 	for name, c := range map[string]struct {
 		stallAt, stall, failedAt time.Duration
 		want                     string

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/testbridge"
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // Recorder runs one thread per CPU at the highest real-time priority. Each thread repeatedly sleeps for a millisecond
@@ -28,7 +28,7 @@ type Recorder struct {
 
 // Lateness describes one wakeup.
 type Lateness struct {
-	At control.Time // At is the time at which the thread should have woken up.
+	At rules.Time // At is the time at which the thread should have woken up.
 	By time.Duration
 }
 
@@ -62,7 +62,7 @@ const period = time.Millisecond
 
 // watch records wakeups until the Recorder is stopped. Each is due one period after the previous wakeup, so a stall is
 // also noticed if it starts while the thread is awake.
-func (r *Recorder) watch(woke control.Time, sleepUntil func(control.Time) (woke control.Time)) {
+func (r *Recorder) watch(woke rules.Time, sleepUntil func(rules.Time) (woke rules.Time)) {
 	for !r.end.Load() {
 		due := woke.Add(period)
 		// A signal can interrupt the sleep, and the Go runtime sends one to preempt a stalled thread.
@@ -76,18 +76,18 @@ func (r *Recorder) watch(woke control.Time, sleepUntil func(control.Time) (woke 
 }
 
 // sleepUntil sleeps until the given time or until a signal arrives.
-func sleepUntil(due control.Time) (woke control.Time) {
+func sleepUntil(due rules.Time) (woke rules.Time) {
 	until := unix.NsecToTimespec(int64(due))
 	unix.RawSyscall6(unix.SYS_CLOCK_NANOSLEEP, unix.CLOCK_BOOTTIME, unix.TIMER_ABSTIME, uintptr(unsafe.Pointer(&until)), 0, 0, 0)
 	return rawNow()
 }
 
-// rawNow reads CLOCK_BOOTTIME like dataplane.Now, but bypasses the Go scheduler. After a regular system call, the
+// rawNow reads CLOCK_BOOTTIME like plane.Now, but bypasses the Go scheduler. After a regular system call, the
 // thread might have to wait for a starved thread, which would not be a stall of the host.
-func rawNow() control.Time {
+func rawNow() rules.Time {
 	var t unix.Timespec
 	unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&t)), 0)
-	return control.Time(t.Nano())
+	return rules.Time(t.Nano())
 }
 
 // Stop ends the recording.
@@ -105,7 +105,7 @@ func (r *Recorder) Reset() {
 }
 
 // Worst returns the longest delay that overlaps the given time range.
-func (r *Recorder) Worst(from, to control.Time) time.Duration {
+func (r *Recorder) Worst(from, to rules.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	worst := time.Duration(0)

@@ -5,13 +5,13 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 func TestWorstStallOfASpan(t *testing.T) {
 	s := &Recorder{late: []Lateness{{1000, 10}, {2000, 500}, {3000, 20}}}
 	for _, tc := range []struct {
-		from, to control.Time
+		from, to rules.Time
 		want     time.Duration
 	}{{0, 999, 0}, {900, 1500, 10}, {2400, 2600, 500}, {2501, 2900, 0}, {0, 9000, 500}} {
 		if got := s.Worst(tc.from, tc.to); got != tc.want {
@@ -23,10 +23,10 @@ func TestWorstStallOfASpan(t *testing.T) {
 // TestWatchLeavesNoGaps checks the recording of a thread that wakes up on time, then early because of a signal, and
 // then late. The delay must count whether the thread was asleep or awake.
 func TestWatchLeavesNoGaps(t *testing.T) {
-	const ms = control.Time(time.Millisecond)
+	const ms = rules.Time(time.Millisecond)
 	s := new(Recorder)
-	wakeups := []control.Time{1 * ms, 3 * ms / 2, 9 * ms, 10 * ms}
-	s.watch(0, func(control.Time) (woke control.Time) {
+	wakeups := []rules.Time{1 * ms, 3 * ms / 2, 9 * ms, 10 * ms}
+	s.watch(0, func(rules.Time) (woke rules.Time) {
 		woke, wakeups = wakeups[0], wakeups[1:]
 		s.end.Store(len(wakeups) == 0)
 		return woke

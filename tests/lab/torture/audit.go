@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/peers"
 	"rollcall/view/publish"
 )
@@ -16,11 +16,11 @@ import (
 // crash records a deliberate crash of a node.
 type crash struct {
 	victim   string
-	fault    control.Time
-	rebooted control.Time // rebooted is the time of the next boot, or 0 before that.
-	removed  control.Time // removed is the time at which the removal was committed, or 0 if it never was.
+	fault    rules.Time
+	rebooted rules.Time // rebooted is the time of the next boot, or 0 before that.
+	removed  rules.Time // removed is the time at which the removal was committed, or 0 if it never was.
 
-	removedByPeers control.Time // removedByPeers is the time of the first removal by Plan.Peer, or 0.
+	removedByPeers rules.Time // removedByPeers is the time of the first removal by Plan.Peer, or 0.
 }
 
 // removal is a view change that removed a node.
@@ -30,11 +30,11 @@ type removal struct {
 }
 
 // at returns the commit time of the removal, or the installation time if the event lacks it.
-func (r *removal) at() control.Time { return control.Time(cmp.Or(r.CommitNS, r.InstallNS)) }
+func (r *removal) at() rules.Time { return rules.Time(cmp.Or(r.CommitNS, r.InstallNS)) }
 
 // since returns the time at which the evidence for the removal begins, or the closest time that the event contains.
-func (r *removal) since() control.Time {
-	return control.Time(cmp.Or(r.LastEvidenceNS, r.VerdictNS, r.CommitNS, r.InstallNS))
+func (r *removal) since() rules.Time {
+	return rules.Time(cmp.Or(r.LastEvidenceNS, r.VerdictNS, r.CommitNS, r.InstallNS))
 }
 
 // findings summarizes the events of one scenario.
@@ -67,7 +67,7 @@ func viewIDOf(e *publish.EventDocument) viewID {
 
 // audit classifies the events since the given time. Each crash explains one removal. Any other removal counts as that
 // of a live node unless excused returns true for it.
-func audit(events map[string][]publish.EventDocument, from control.Time, crashes []crash, excused func(*removal) bool) findings {
+func audit(events map[string][]publish.EventDocument, from rules.Time, crashes []crash, excused func(*removal) bool) findings {
 	var a findings
 	hashes := map[viewID]map[string][]string{}
 	removals := map[viewID]map[string]publish.EventDocument{}
@@ -84,7 +84,7 @@ func audit(events map[string][]publish.EventDocument, from control.Time, crashes
 				}
 				hashes[n][e.Hash] = append(hashes[n][e.Hash], node)
 			}
-			if control.Time(e.AtNS).Before(from) {
+			if rules.Time(e.AtNS).Before(from) {
 				continue
 			}
 			a.recorded++
@@ -184,9 +184,9 @@ func withEvidence(e publish.EventDocument, inGroup []publish.EventDocument) publ
 }
 
 // electedWithin counts the elections in a time range.
-func (f *findings) electedWithin(from, to control.Time) (n int) {
+func (f *findings) electedWithin(from, to rules.Time) (n int) {
 	for i := range f.elected {
-		if at := control.Time(f.elected[i].AtNS); !at.Before(from) && at.Before(to) {
+		if at := rules.Time(f.elected[i].AtNS); !at.Before(from) && at.Before(to) {
 			n++
 		}
 	}

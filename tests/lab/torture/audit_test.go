@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/flood"
 	"rollcall/tests/lab/peers"
@@ -14,10 +14,10 @@ import (
 	"rollcall/view/publish"
 )
 
-// second is one second as a control.Time. The scenarios of these tests start at that time.
-const second = control.Time(time.Second)
+// second is one second as a rules.Time. The scenarios of these tests start at that time.
+const second = rules.Time(time.Second)
 
-func installed(at control.Time, from, to uint64, hash string, removed ...string) publish.EventDocument {
+func installed(at rules.Time, from, to uint64, hash string, removed ...string) publish.EventDocument {
 	return publish.EventDocument{
 		Kind: "installed", Top: true, AtNS: uint64(at), Instance: 1, From: from, To: to, Hash: hash, Removed: removed,
 		LastEvidenceNS: uint64(at) - 50e6, VerdictNS: uint64(at) - 1e6, CommitNS: uint64(at), InstallNS: uint64(at), Leader: "n01",
@@ -79,7 +79,7 @@ func TestCrashExplains(t *testing.T) {
 	c := crash{victim: "n08", fault: second, rebooted: second.Add(time.Second)}
 	for _, tc := range []struct {
 		node string
-		at   control.Time
+		at   rules.Time
 		want bool
 	}{
 		{"n08", second + 50e6, true},
@@ -208,7 +208,7 @@ func TestVerdictWaitsForLeader(t *testing.T) {
 	o := cluster.Options{Interval: 10 * time.Millisecond, Rounds: 5}
 	for intervals, violations := range map[time.Duration]int{20: 0, 40: 1} {
 		for _, tc := range []struct {
-			elected       control.Time
+			elected       rules.Time
 			changesLeader bool
 			stall         time.Duration
 			excused       bool
@@ -332,7 +332,7 @@ func TestDescribeQuarantinedNode(t *testing.T) {
 // TestAuditPeers checks that removals of crashed and unreachable nodes are accepted, and that removals by affected
 // agents are ignored.
 func TestAuditPeers(t *testing.T) {
-	at := func(d time.Duration) control.Time { return second.Add(d) }
+	at := func(d time.Duration) rules.Time { return second.Add(d) }
 	crashes := []crash{{victim: "n08", fault: at(0), rebooted: at(time.Second)}}
 	got := auditPeers([]peers.Removal{
 		{By: "n01", Node: "n08", At: at(500 * time.Millisecond)},

@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 func TestCells(t *testing.T) {
-	at := func(ms int) control.Time { return second.Add(time.Duration(ms) * time.Millisecond) }
+	at := func(ms int) rules.Time { return second.Add(time.Duration(ms) * time.Millisecond) }
 	r := &result{
 		findings: findings{live: make([]removal, 2), excused: make([]removal, 1)},
 		crashes: []crash{

@@ -4,14 +4,14 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 )
 
 // outage is a period in which a fault makes a node unreachable, so that the cluster may remove it.
 type outage struct {
 	node        string
-	from, until control.Time // until is 0 while the outage lasts.
+	from, until rules.Time // until is 0 while the outage lasts.
 }
 
 type outages []outage
@@ -22,7 +22,7 @@ func (t *trial) beginOutage(names ...string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, name := range names {
-		t.outages = append(t.outages, outage{node: name, from: dataplane.Now()})
+		t.outages = append(t.outages, outage{node: name, from: plane.Now()})
 	}
 }
 
@@ -32,13 +32,13 @@ func (t *trial) endOutage(names ...string) {
 	defer t.mu.Unlock()
 	for i := range t.outages {
 		if o := &t.outages[i]; o.until == 0 && slices.Contains(names, o.node) {
-			o.until = dataplane.Now()
+			o.until = plane.Now()
 		}
 	}
 }
 
 // flips returns the outages of a node whose link went down at began and then changed state after each period.
-func flips(node string, began, ended control.Time, period time.Duration) (all outages) {
+func flips(node string, began, ended rules.Time, period time.Duration) (all outages) {
 	for from := began; from.Before(ended); from = from.Add(2 * period) {
 		all = append(all, outage{node, from, from.Add(period)})
 	}
@@ -58,7 +58,7 @@ const verdictLag = 500 * time.Millisecond
 
 // lastUntilVerdict reports whether the node was unreachable at most lag before a leader decided to remove it.
 func (out outages) lastUntilVerdict(r *removal, lag time.Duration) bool {
-	verdict := control.Time(r.VerdictNS) // This is zero if another leader completed the removal.
+	verdict := rules.Time(r.VerdictNS) // This is zero if another leader completed the removal.
 	return verdict == 0 || slices.ContainsFunc(out, func(o outage) bool {
 		return o.node == r.node && o.from.Before(verdict) && (o.until == 0 || verdict.Before(o.until.Add(lag)))
 	})

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -58,7 +58,7 @@ func TestEndOutage(t *testing.T) {
 	f.beginOutage("n02")
 	ended := map[string]int{}
 	for _, o := range f.outages {
-		if o.until != control.Time(0) {
+		if o.until != rules.Time(0) {
 			ended[o.node]++
 		}
 	}

@@ -5,7 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -14,7 +15,7 @@ import (
 //
 // Most of the node's RPCs are lost too. Once a join request reaches the leader, the node is on probation. If quarantine
 // is disabled, removals are not counted and there is no probation, so there is nothing to check.
-func (t *trial) checkLossyNode(name string, since control.Time) error {
+func (t *trial) checkLossyNode(name string, since rules.Time) error {
 	// A stall of the host at the end of the scenario can leave the cluster without a leader for a moment.
 	ctx, cancel := context.WithTimeoutCause(context.Background(), waitTimeout, fmt.Errorf("timed out after %v", waitTimeout))
 	defer cancel()
@@ -28,7 +29,7 @@ func (t *trial) checkLossyNode(name string, since control.Time) error {
 	}
 	removals := 0
 	for _, e := range s.Events {
-		if e.Top && e.Kind == control.EventInstalled.String() && since.Before(control.Time(e.AtNS)) && slices.Contains(e.Removed, name) {
+		if e.Top && e.Kind == protocol.EventInstalled.String() && since.Before(rules.Time(e.AtNS)) && slices.Contains(e.Removed, name) {
 			removals++
 		}
 	}

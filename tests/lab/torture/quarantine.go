@@ -7,7 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/cluster"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -91,28 +92,28 @@ const sharedWithin = 2 * time.Second
 
 // mayBeShared reports whether another node failed, or a leader was elected, at about the time of a removal.
 func (f *findings) mayBeShared(r *removal, crashes []crash) bool {
-	near := func(at control.Time) bool { return r.at().Since(at).Abs() <= sharedWithin }
+	near := func(at rules.Time) bool { return r.at().Since(at).Abs() <= sharedWithin }
 	return slices.ContainsFunc(slices.Concat(f.live, f.excused), func(o removal) bool { return o.node != r.node && near(o.at()) }) ||
 		slices.ContainsFunc(crashes, func(c crash) bool { return c.removed != 0 && near(c.removed) }) ||
-		slices.ContainsFunc(f.elected, func(e publish.EventDocument) bool { return near(control.Time(e.AtNS)) })
+		slices.ContainsFunc(f.elected, func(e publish.EventDocument) bool { return near(rules.Time(e.AtNS)) })
 }
 
 // checkQuarantines checks the quarantine events since the given time. Only nodes whose removal is justified may be
 // quarantined, and they may return only when an operator readmits them.
 func checkQuarantines(
-	events map[string][]publish.EventDocument, from control.Time, limit int, a *findings, crashes []crash, excused []string,
+	events map[string][]publish.EventDocument, from rules.Time, limit int, a *findings, crashes []crash, excused []string,
 ) (list []quarantinedNode, violations []string) {
 	held, readmitted := map[string]bool{}, map[string]bool{}
 	for _, recorded := range events {
 		for _, e := range recorded {
-			if control.Time(e.AtNS).Before(from) {
+			if rules.Time(e.AtNS).Before(from) {
 				continue
 			}
 			for _, name := range e.Nodes { // Other kinds of event also list nodes.
 				switch e.Kind {
-				case control.EventQuarantined.String():
+				case protocol.EventQuarantined.String():
 					held[name] = true
-				case control.EventReadmitted.String():
+				case protocol.EventReadmitted.String():
 					readmitted[name] = true
 				}
 			}

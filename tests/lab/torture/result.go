@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/stalls"
 	"rollcall/view/publish"
@@ -18,8 +18,8 @@ import (
 type result struct {
 	scenario
 	options      cluster.Options
-	began        control.Time
-	ended        control.Time
+	began        rules.Time
+	ended        rules.Time
 	crashes      []crash
 	outages      outages
 	incarnations []newIncarnation
@@ -202,7 +202,7 @@ func (r *result) print(out io.Writer, elections bool) {
 	if elections {
 		for i := range a.elected {
 			e := &a.elected[i]
-			at := control.Time(e.AtNS)
+			at := rules.Time(e.AtNS)
 			silence := at.Add(-time.Duration(r.options.Rounds+2) * r.options.Interval)
 			notes = append(notes, fmt.Sprintf("%s elected (ballot %s) %s after the fault: %s; longest preceding host stall %s",
 				e.Leader, e.Ballot, at.Since(r.began).Round(time.Millisecond), e.Why, milliseconds(r.stalls.Worst(silence, at))))

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"rollcall/cmd/testbridge"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/peers"
 	"rollcall/tests/lab/stalls"
@@ -192,7 +192,7 @@ func runScenario(ctx context.Context, t *target, s scenario, p Plan, recorder *s
 		return r
 	}
 	recorder.Reset()
-	r.began = dataplane.Now()
+	r.began = plane.Now()
 	beganAt := time.Now()
 	during, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -208,7 +208,7 @@ func runScenario(ctx context.Context, t *target, s scenario, p Plan, recorder *s
 	cancel()
 	fail("fault", <-done)
 	fail("the cluster did not recover after the fault", f.recover(ctx))
-	r.ended = dataplane.Now()
+	r.ended = plane.Now()
 	r.crashes, r.counters, r.outages, r.incarnations = f.crashes, f.counters, f.outages, f.incarnations
 	r.check(f.events())
 	r.violations = append(r.violations, t.damage.wrongVerdicts(f.events(), beganAt)...)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 )
 
@@ -97,7 +97,7 @@ func lossy(target func(*trial, context.Context) (string, error), to, from uint32
 		}
 		f.markAffected(name)
 		unreachable := max(to, from) > 500
-		since := dataplane.Now()
+		since := plane.Now()
 		if unreachable {
 			f.beginOutage(name)
 		}
@@ -118,7 +118,7 @@ func flipping(ctx context.Context, f *trial) error {
 	if err != nil {
 		return err
 	}
-	began := dataplane.Now()
+	began := plane.Now()
 	if err := f.cluster.Flip(time.Second, name); err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func flipping(ctx context.Context, f *trial) error {
 	f.markDamaged(name)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.outages = append(f.outages, flips(name, began, dataplane.Now(), time.Second)...)
+	f.outages = append(f.outages, flips(name, began, plane.Now(), time.Second)...)
 	return err
 }
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"rollcall/cmd/testbridge"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/peers"
 	"rollcall/view"
@@ -183,7 +183,7 @@ func (t *trial) crashOne(ctx context.Context, victim string) error {
 	}
 	t.mu.Lock()
 	c := &t.crashes[len(t.crashes)-1]
-	c.removed, c.removedByPeers, c.rebooted = found, removedByPeers, dataplane.Now()
+	c.removed, c.removedByPeers, c.rebooted = found, removedByPeers, plane.Now()
 	t.mu.Unlock()
 	return t.boot(victim)
 }
@@ -263,14 +263,14 @@ func (t *trial) leadsGroup(name string) bool {
 
 // waitForRemoval waits until a node reports the commit of the victim's removal, and returns the commit time. It does
 // not use the time of the verdict, because a new leader that completes a removal has no verdict of its own.
-func (t *trial) waitForRemoval(ctx context.Context, victim string, fault control.Time) (at control.Time, err error) {
+func (t *trial) waitForRemoval(ctx context.Context, victim string, fault rules.Time) (at rules.Time, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, waitTimeout, fmt.Errorf("timed out after %v", waitTimeout))
 	defer cancel()
 	err = t.watch.UntilAll(ctx, victim+" is removed after its crash", nil, func(map[string]cluster.NodeState) bool {
 		for _, name := range t.cluster.Names() {
 			for _, e := range t.watch.State(name).Events {
-				if e.Kind == "installed" && fault.Before(control.Time(e.CommitNS)) && slices.Contains(e.Removed, victim) {
-					at = control.Time(e.CommitNS)
+				if e.Kind == "installed" && fault.Before(rules.Time(e.CommitNS)) && slices.Contains(e.Removed, victim) {
+					at = rules.Time(e.CommitNS)
 					return true
 				}
 			}
@@ -332,7 +332,7 @@ func (t *trial) recover(ctx context.Context) error {
 			err = c.Signal(syscall.SIGCONT, n.Name)
 		case "ended":
 			if i := slices.IndexFunc(t.crashes, func(x crash) bool { return x.victim == n.Name && x.rebooted == 0 }); i >= 0 {
-				t.crashes[i].rebooted = dataplane.Now()
+				t.crashes[i].rebooted = plane.Now()
 				err = t.boot(n.Name)
 			} else {
 				err = c.Start(n.Name)

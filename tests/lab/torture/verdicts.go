@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
 	"rollcall/view/publish"
@@ -61,15 +61,15 @@ func (d damage) wrongVerdicts(events map[string][]publish.EventDocument, began t
 	return slices.Compact(wrong)
 }
 
-func wasRemoved(events []publish.EventDocument, name string, since control.Time) bool {
+func wasRemoved(events []publish.EventDocument, name string, since rules.Time) bool {
 	return slices.ContainsFunc(events, func(e publish.EventDocument) bool {
-		return e.Kind == "installed" && since.Before(control.Time(e.AtNS)) && slices.Contains(e.Removed, name)
+		return e.Kind == "installed" && since.Before(rules.Time(e.AtNS)) && slices.Contains(e.Removed, name)
 	})
 }
 
 // checkNamed checks that the leader reports a node with a lossy link as degraded, unless the node was removed or the
 // scenario was too short. Without this check, a cluster that reports nothing would pass.
-func (t *trial) checkNamed(name string, since control.Time) error {
+func (t *trial) checkNamed(name string, since rules.Time) error {
 	state := t.watch.State(t.currentLeader())
 	if t.plan.During <= namedWithin || state.View == nil || wasRemoved(state.Events, name, since) {
 		return nil

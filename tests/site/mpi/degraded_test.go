@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
@@ -24,7 +24,7 @@ func TestJobsReportLossyLinkAndAvoidItOnRequest(t *testing.T) {
 			--avoid-degraded -- sh -c 'echo $ROLLCALL_JOB_NODES >> started; while [ -e hold ]; do sleep 0.2; done'`))
 	}
 	peers.until("the peers run", func() bool { return strings.Count(peers.read("started"), "\n") == len(wrappers) })
-	fault := dataplane.Now()
+	fault := plane.Now()
 	must.Do(t, avoiding.site.Network().Change(func(l *netlab.Link) { l.LossTo = 50 }, "n03"))
 	avoiding.expectRestart(fault, "n01", "n02", "n04")
 	if ranks := avoiding.Events().Of(jobs.Start).Alive(); len(ranks) != 3 {

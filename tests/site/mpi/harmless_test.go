@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/lab/netlab"
@@ -72,7 +72,7 @@ func TestWrappedJobOutlastsWhatPlainJobOutlasts(t *testing.T) {
 	plain, wrapped := rigs[0], rigs[1]
 	expectBothCompute := func(after time.Duration) {
 		t.Helper()
-		from := dataplane.Now() + control.Time(after)
+		from := plane.Now() + rules.Time(after)
 		plain.expectProgress(from, nodes...)
 		wrapped.expectProgress(from, nodes...)
 	}
@@ -132,7 +132,7 @@ func (r *rig) stateOf(name string) view.State {
 // they complete the job.
 func (r *rig) expectUnharmed(s *jobs.Script, grace time.Duration) {
 	r.Helper()
-	r.expectProgress(dataplane.Now()+control.Time(grace+recoveryTime+time.Second), r.site.Names()...)
+	r.expectProgress(plane.Now()+rules.Time(grace+recoveryTime+time.Second), r.site.Names()...)
 	r.expectResult(s)
 	if events := r.Events(); len(events.Of(jobs.Start)) != 4 || len(events.Of(jobs.Signal)) > 0 {
 		r.Errorf("ranks were signaled or restarted: %v", slices.Concat(events.Of(jobs.Start), events.Of(jobs.Signal)))

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
@@ -63,7 +63,7 @@ func TestJobRestartsAfterEachLoss(t *testing.T) {
 		s := r.launch(withShortKillWait(strings.Replace(script, "./app", "-np 4 ./app", 1)))
 		r.expectPrivateSecret()
 		r.expectRestart(r.crash("n02"), "n01", "n03", "n04")
-		cut := dataplane.Now()
+		cut := plane.Now()
 		must.Do(r, r.site.Cut(netlab.Closed, "n04"))
 		r.expectRestart(cut, "n01", "n03")
 		must.Do(r, r.site.Heal("n04"))
@@ -152,7 +152,7 @@ func TestSpawnedRankIsPausedOnCutOffNode(t *testing.T) {
 		t.Error("a spawned rank has ended, or has the job's secret")
 	}
 	must.Do(t, r.site.Cut(netlab.Closed, "n03"))
-	if r.awaitStart(dataplane.Now()); len(old.Unpaused()) > 0 {
+	if r.awaitStart(plane.Now()); len(old.Unpaused()) > 0 {
 		t.Errorf("the job started again while earlier ranks still ran on %v", old.Unpaused().Nodes())
 	}
 }

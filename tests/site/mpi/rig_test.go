@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/lab/labtest"
@@ -124,7 +124,7 @@ func (r *rig) launch(script string) *jobs.Script {
 }
 
 // crash crashes a node and returns the time of the crash.
-func (r *rig) crash(node string) control.Time {
+func (r *rig) crash(node string) rules.Time {
 	r.Helper()
 	at, err := r.site.Crash(node)
 	must.Do(r, err)
@@ -158,7 +158,7 @@ func (r *rig) expectRanksEnd() {
 }
 
 // awaitStart waits until a rank begins to compute after t, and returns that event.
-func (r *rig) awaitStart(t control.Time) jobs.Event {
+func (r *rig) awaitStart(t rules.Time) jobs.Event {
 	r.Helper()
 	r.until("the job starts again", func() bool { return len(r.Events().Of(jobs.Start).After(t)) > 0 })
 	return r.Events().Of(jobs.Start).After(t)[0]
@@ -166,7 +166,7 @@ func (r *rig) awaitStart(t control.Time) jobs.Event {
 
 // expectRestart waits until the job computes again after a fault. The argument nodes lists the node of each rank. The
 // job must continue from its checkpoint, and each rank of an earlier start must have ended or be paused.
-func (r *rig) expectRestart(fault control.Time, nodes ...string) {
+func (r *rig) expectRestart(fault rules.Time, nodes ...string) {
 	r.Helper()
 	restart := r.awaitStart(fault)
 	starts := r.Events().Of(jobs.Start)
@@ -184,7 +184,7 @@ func (r *rig) expectRestart(fault control.Time, nodes ...string) {
 }
 
 // expectProgress waits until exactly the given nodes have completed a step after t.
-func (r *rig) expectProgress(t control.Time, nodes ...string) {
+func (r *rig) expectProgress(t rules.Time, nodes ...string) {
 	r.Helper()
 	r.until(fmt.Sprintf("the job computes on %v", nodes), func() bool {
 		return slices.Equal(r.Events().Of(jobs.Step).After(t).Nodes(), nodes)

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
@@ -53,7 +53,7 @@ func TestSlurmTreatsWrappedJobAsPlainJob(t *testing.T) {
 	time.Sleep(shortGrace + recoveryTime)
 	wrapped.query("scontrol resume " + both)
 	for _, s := range []*slurm{plain, wrapped} {
-		if s.expectProgress(dataplane.Now(), s.site.Names()...); len(s.Events().Of(jobs.Start)) != 4 {
+		if s.expectProgress(plane.Now(), s.site.Names()...); len(s.Events().Of(jobs.Start)) != 4 {
 			t.Fatal("the job was restarted")
 		}
 	}
@@ -96,7 +96,7 @@ func TestSlurmJobRestartsFromContainers(t *testing.T) {
 	s.submit(`#!/bin/bash
 #SBATCH --nodes=4 --ntasks-per-node=2 --no-kill
 echo input | rollcall run --restart 1 --min-nodes 1 -- srun --input=0 --label sh container`)
-	cut := dataplane.Now()
+	cut := plane.Now()
 	must.Do(t, s.site.Cut(netlab.Closed, "n03"))
 	s.expectRestart(cut, "n01", "n01", "n02", "n02", "n04", "n04")
 	if step := s.query("squeue --noheader --format=%j --steps=" + s.id + ".2"); step != "sh" {

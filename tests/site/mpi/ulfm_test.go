@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/lab/netlab"
 	"rollcall/tests/must"
@@ -53,7 +53,7 @@ func TestULFMJobShrinksWithoutRestart(t *testing.T) {
 			r, s := startULFM(t, isPrivate)
 			original := r.Events().Of(jobs.Start)
 			r.expectShrink(original, r.crash("n03"), "n01", "n02", "n04")
-			cut := dataplane.Now()
+			cut := plane.Now()
 			must.Do(t, r.site.Cut(netlab.Closed, "n04"))
 			r.expectShrink(original, cut, "n01", "n02")
 			must.Do(t, r.site.Heal("n04"))
@@ -70,7 +70,7 @@ func TestULFMJobCompletesWithoutLoss(t *testing.T) {
 
 // expectShrink waits until the job continues after a fault. Exactly the original ranks on the given nodes must
 // still run.
-func (r *rig) expectShrink(original jobs.Events, fault control.Time, nodes ...string) {
+func (r *rig) expectShrink(original jobs.Events, fault rules.Time, nodes ...string) {
 	r.Helper()
 	shrunk := r.awaitStart(fault)
 	if alive := original.Unpaused().Nodes(); !slices.Equal(alive, nodes) || shrunk.Value != len(nodes) {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -126,7 +126,7 @@ func TestPackages(t *testing.T) {
 		t.Errorf("the installation changed the mode of an existing /etc/rollcall to %s", mode)
 	}
 	last.run(fmt.Sprintf(`for protocol in udp tcp; do grep -q "protocol=\"$protocol\" port=\"%d\"" /usr/lib/firewalld/services/rollcall.xml; done`,
-		dataplane.DefaultPort))
+		plane.DefaultPort))
 	last.writeFile("/etc/rollcall/cluster.key", "0400", key)
 	last.writeFile("/etc/rollcall/rollcall.toml", "0644", configuration)
 	last.run("systemctl enable --now rollcalld && rollcall wait n3 alive -t 60s")

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"rollcall/cmd/testbridge"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
@@ -92,7 +92,7 @@ func (r *rig) victim(leader bool) string {
 // crash disconnects a node. It returns the time until all others have removed it, or false if that takes too long.
 func (r *rig) crash(victim string, limit time.Duration) (time.Duration, bool) {
 	r.Helper()
-	fault := dataplane.Now()
+	fault := plane.Now()
 	must.Do(r, r.Cut(netlab.Closed, victim))
 	removal, err := r.watch.Removed(labtest.Within(r, limit), fault, []string{victim}, cluster.Without(r.Names(), victim))
 	if err != nil {

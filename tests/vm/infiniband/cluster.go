@@ -12,8 +12,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 )
 
@@ -107,11 +107,11 @@ func (c *Cluster) Isolate(names ...string) error {
 
 // CrashUnderLoad isolates a node and kills its daemon, and returns the time of that crash. For the given duration after
 // the crash, a real-time loop takes all CPU time that the other daemons do not use.
-func (c *Cluster) CrashUnderLoad(name string, duration time.Duration) (at control.Time, err error) {
+func (c *Cluster) CrashUnderLoad(name string, duration time.Duration) (at rules.Time, err error) {
 	loopErr := Monopolize(BelowDaemons, func() {
-		at = dataplane.Now()
+		at = plane.Now()
 		err = errors.Join(c.Isolate(name), c.Signal(syscall.SIGKILL, name))
-		for dataplane.Now().Since(at) < duration {
+		for plane.Now().Since(at) < duration {
 		}
 	})
 	return at, errors.Join(loopErr, err)

@@ -13,9 +13,9 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"rollcall/cmd/testbridge"
-	"rollcall/control"
 	"rollcall/control/rules"
-	"rollcall/dataplane"
+	"rollcall/dataplane/kernel"
+	"rollcall/dataplane/plane"
 	"rollcall/dataplane/wire"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
@@ -127,7 +127,7 @@ func (r *rig) kernelAnswersFullSizePings(t *testing.T) {
 	from, to := r.Nodes()[1], r.Nodes()[2]
 	keys, err := r.Keys()
 	must.Do(t, err)
-	opt, err := dataplane.Options{Cluster: from.Lab, Keys: keys, Rails: []dataplane.Rail{{Interface: Device, Address: address(from)}}}.WithDefaults()
+	opt, err := plane.Options{Cluster: from.Lab, Keys: keys, Rails: []plane.Rail{{Interface: Device, Address: address(from)}}}.WithDefaults()
 	must.Do(t, err)
 	var pings []testbridge.Ping
 	for flow := range uint8(8) {
@@ -194,13 +194,13 @@ func (r *rig) breakDirectPath(t *testing.T) {
 	wrong := &netlink.Neigh{IP: address(r.node(t, member)).AsSlice(), State: netlink.NUD_PERMANENT}
 	wrong.LinkIndex = r.device(t, leader).Index
 	wrong.HardwareAddr = append(net.HardwareAddr{0, 0, 0xff, 0xff}, r.device(t, member).HardwareAddr[4:]...)
-	before := r.count(t, leader, control.ReasonRelayedEcho)
+	before := r.count(t, leader, rules.ReasonRelayedEcho)
 	r.keepsMembers(t, func() {
 		must.Do(t, r.Network().Inside(leader, func() error { return netlink.NeighSet(wrong) }))
 		time.Sleep(outage)
 		must.Do(t, r.Network().Inside(leader, func() error { return netlink.NeighDel(wrong) }))
 	})
-	if r.count(t, leader, control.ReasonRelayedEcho) == before {
+	if r.count(t, leader, rules.ReasonRelayedEcho) == before {
 		t.Error("the leader received no relayed reply")
 	}
 }
@@ -215,9 +215,9 @@ func (r *rig) device(t *testing.T, name string) *netlink.LinkAttrs {
 }
 
 // count returns how many frames the node's kernel has counted with the reason.
-func (r *rig) count(t *testing.T, name string, reason control.Reason) uint64 {
+func (r *rig) count(t *testing.T, name string, reason rules.Reason) uint64 {
 	n := r.node(t, name)
-	pinned, err := dataplane.Inspect(n.PinDir(), n.Lab)
+	pinned, err := kernel.Inspect(n.PinDir(), n.Lab)
 	must.Do(t, err)
 	return pinned.Frames[reason]
 }
@@ -237,7 +237,7 @@ func (r *rig) failBondPort(t *testing.T) {
 
 func (r *rig) isolateLeader(t *testing.T) {
 	leader, _ := r.roles(t)
-	fault := dataplane.Now()
+	fault := plane.Now()
 	must.Do(t, r.Isolate(leader))
 	r.removed(t, fault, leader)
 	must.Do(t, r.Isolate())

@@ -10,7 +10,9 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/fence"
+	"rollcall/dataplane/kernel"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/must"
 )
 
@@ -27,9 +29,9 @@ var (
 func (r *rig) fenceIsolatedMember(t *testing.T) {
 	_, member := r.roles(t)
 	n := r.node(t, member)
-	pinned, err := dataplane.Inspect(n.PinDir(), n.Lab)
+	pinned, err := kernel.Inspect(n.PinDir(), n.Lab)
 	must.Do(t, err)
-	right := &dataplane.Right{
+	right := &fence.Right{
 		PinDir: n.PinDir(), Cluster: n.Lab, Incarnation: pinned.Register.Incarnation, Generation: pinned.Register.Committed.Ballot.Generation(),
 	}
 	must.Do(t, r.Network().Inside(member, func() error { return addFencedVM(right) }))
@@ -39,7 +41,7 @@ func (r *rig) fenceIsolatedMember(t *testing.T) {
 	if counts := r.sendFromVM(t, member); counts.Passed != 1 || counts.Closed != 0 {
 		t.Errorf("while the host is a member, the fence counts %+v", counts)
 	}
-	fault := dataplane.Now()
+	fault := plane.Now()
 	must.Do(t, r.Isolate(member))
 	r.removed(t, fault, member)
 	if counts := r.sendFromVM(t, member); counts.Passed != 1 || counts.Closed == 0 {
@@ -49,7 +51,7 @@ func (r *rig) fenceIsolatedMember(t *testing.T) {
 	r.settled(t)
 }
 
-func addFencedVM(right *dataplane.Right) error {
+func addFencedVM(right *fence.Right) error {
 	pair := &netlink.Veth{Name: guestEnd, HardwareAddr: vmMAC, TxQLen: -1, PeerName: hostEnd}
 	if err := netlink.LinkAdd(pair); err != nil {
 		return err
@@ -62,12 +64,12 @@ func addFencedVM(right *dataplane.Right) error {
 	if err != nil {
 		return err
 	}
-	fence := dataplane.Fence{MAC: vmMAC, Address: vmAddress.Addr(), Right: right}
+	fence := fence.Fence{MAC: vmMAC, Address: vmAddress.Addr(), Right: right}
 	return errors.Join(netlink.AddrAdd(pair, address), netlink.LinkSetUp(pair), netlink.LinkSetUp(host), fence.Hang(hostEnd))
 }
 
 // sendFromVM broadcasts one datagram from the VM of a node, and returns the fence's counters afterwards.
-func (r *rig) sendFromVM(t *testing.T, name string) (counts dataplane.Fenced) {
+func (r *rig) sendFromVM(t *testing.T, name string) (counts fence.Counts) {
 	must.Do(t, r.Network().Inside(name, func() error {
 		c, err := net.Dial("udp4", "10.90.0.255:9")
 		if err != nil {
@@ -78,7 +80,7 @@ func (r *rig) sendFromVM(t *testing.T, name string) (counts dataplane.Fenced) {
 			return err
 		}
 		time.Sleep(poll)
-		counts, err = dataplane.CountFenced(hostEnd)
+		counts, err = fence.Count(hostEnd)
 		return err
 	}))
 	return counts

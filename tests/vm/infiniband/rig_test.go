@@ -10,8 +10,7 @@ import (
 
 	"github.com/cilium/ebpf"
 
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
 	"rollcall/dataplane/kernel"
 	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
@@ -108,7 +107,7 @@ func (r *rig) status(t *testing.T, name string) *publish.StatusDocument {
 
 // removed waits until all other nodes have removed the victim. Views and events arrive separately, so it waits for
 // both. Otherwise a following call of settled could return a view from before the fault.
-func (r *rig) removed(t *testing.T, fault control.Time, victim string) *cluster.Removal {
+func (r *rig) removed(t *testing.T, fault rules.Time, victim string) *cluster.Removal {
 	t.Helper()
 	removal, err := r.watch.Removed(labtest.Within(t, timeout), fault, []string{victim}, r.Without(victim))
 	must.Do(t, err)
@@ -159,10 +158,10 @@ func (r *rig) leases(t *testing.T) *leases {
 
 // observe checks all leases for the duration. It sleeps for pause between checks, so it spins if pause is 0.
 func (l *leases) observe(duration, pause time.Duration) {
-	var r control.Register
+	var r rules.Register
 	for end := time.Now().Add(duration); time.Now().Before(end); time.Sleep(pause) {
 		for name, m := range l.registers {
-			now := dataplane.Now()
+			now := plane.Now()
 			if (m.Lookup(uint32(0), plane.BytesOf(&r)) != nil || !r.Valid(now)) && !slices.Contains(l.lapsed, name) {
 				l.lapsed = append(l.lapsed, name)
 			}

@@ -20,7 +20,8 @@ import (
 	"math/rand/v2"
 	"strings"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/view"
 )
@@ -63,9 +64,9 @@ type Host struct {
 	Name string
 	// HasDaemon reports whether the host has a running daemon that accepts orders.
 	HasDaemon func() bool
-	Submit    func(control.VirtualOrder) // Submit passes an order to that daemon.
+	Submit    func(protocol.VirtualOrder) // Submit passes an order to that daemon.
 	// Register returns the host's level-0 register and its current time. The register is nil if the host is powered off.
-	Register func() (*control.Register, control.Time)
+	Register func() (*rules.Register, rules.Time)
 
 	table *virtual.Table
 	// transferred maps the ID of each VM that the host has paused for a handover to the Since of that migration.
@@ -168,7 +169,7 @@ func (h *Host) awaitsHandover(id uint64) bool {
 
 // Running returns the IDs of the VMs whose frames reach the network, for a host with the given latest table and level-0
 // register. Either may be nil.
-func Running(host string, table *virtual.Table, r *control.Register, now control.Time) map[uint64]bool {
+func Running(host string, table *virtual.Table, r *rules.Register, now rules.Time) map[uint64]bool {
 	if table == nil || r == nil {
 		return nil
 	}
@@ -284,7 +285,7 @@ func (ck *Checker) Order(h *Host, cluster string, o virtual.Order) {
 		ck.record.AddCommand(cluster)
 	}
 	ck.Trace(h.ID, "order %d: %s %s%s", ck.ids, o.Kind, cluster, o.Host)
-	h.Submit(control.VirtualOrder{ID: ck.ids<<4 | uint64(fateAfter(o.Kind)), Order: &o})
+	h.Submit(protocol.VirtualOrder{ID: ck.ids<<4 | uint64(fateAfter(o.Kind)), Order: &o})
 }
 
 // fateAfter returns the fate that an order of kind k gives its cluster, or Unclear if it neither creates nor deletes
@@ -300,7 +301,7 @@ func fateAfter(k virtual.OrderKind) Fate {
 }
 
 // OrderCompleted records the outcome of an order.
-func (ck *Checker) OrderCompleted(h *Host, o control.VirtualOutcome) {
+func (ck *Checker) OrderCompleted(h *Host, o protocol.VirtualOutcome) {
 	ck.Trace(h.ID, "order %d: %q", o.ID>>4, o.Why)
 	if o.Why != "" {
 		ck.Refused = o.Why

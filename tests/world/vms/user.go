@@ -3,7 +3,7 @@ package vms
 import (
 	"strings"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/virtual"
 )
 
@@ -24,7 +24,7 @@ type User struct {
 func (u *User) CanSubmit() bool { return u.Orders > 0 && !u.waiting }
 
 // Order returns the user's next command and the cluster that it is about. Each user must pass a different host number.
-func (u *User) Order(host int) (control.VirtualOrder, string) {
+func (u *User) Order(host int) (protocol.VirtualOrder, string) {
 	u.Orders--
 	u.ids++
 	u.waiting = true
@@ -41,7 +41,7 @@ func (u *User) Order(host int) (control.VirtualOrder, string) {
 	} else {
 		o.Names = u.cluster(host)
 	}
-	return control.VirtualOrder{ID: uint64(host)<<32 | u.ids, Order: o}, u.cluster(host)
+	return protocol.VirtualOrder{ID: uint64(host)<<32 | u.ids, Order: o}, u.cluster(host)
 }
 
 // cluster returns the name of the user's latest cluster.
@@ -50,7 +50,7 @@ func (u *User) cluster(host int) string {
 }
 
 // HandleOutcome passes the outcome of its command to the user. It returns the cluster and its resulting fate.
-func (u *User) HandleOutcome(host int, o control.VirtualOutcome) (cluster string, is Fate) {
+func (u *User) HandleOutcome(host int, o protocol.VirtualOutcome) (cluster string, is Fate) {
 	u.waiting = false
 	switch {
 	case o.Why != "":

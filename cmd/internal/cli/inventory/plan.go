@@ -8,7 +8,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/host/names"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view/hostlist"
 )
 
@@ -90,7 +90,7 @@ func nameGroups(groups []config.Group, drafts []draft, racks []Rack, old []confi
 				continue
 			}
 		}
-		if !taken[name] && control.ValidName(name) == nil {
+		if !taken[name] && rules.ValidName(name) == nil {
 			groups[i].Name, taken[name] = name, true
 		}
 	}

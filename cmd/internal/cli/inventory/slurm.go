@@ -12,7 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"rollcall/cmd/internal/host/names"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view/hostlist"
 )
 
@@ -230,7 +230,7 @@ func validSwitch(name string) error {
 // validNames returns an error for the first invalid node name.
 func validNames(names []string) error {
 	for _, name := range names {
-		if err := control.ValidName(name); err != nil {
+		if err := rules.ValidName(name); err != nil {
 			return err
 		}
 	}

@@ -20,7 +20,7 @@ import (
 	"os"
 
 	"rollcall/cmd/internal/host/disk"
-	"rollcall/dataplane"
+	"rollcall/dataplane/wire"
 )
 
 // Size is the length of a key in bytes.
@@ -66,8 +66,8 @@ func Parse(text []byte) (Ring, error) {
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", len(r)+1, err)
 		}
-		if r = append(r, k); len(r) > dataplane.KeySlots {
-			return nil, fmt.Errorf("more than %d keys", dataplane.KeySlots)
+		if r = append(r, k); len(r) > wire.KeySlots {
+			return nil, fmt.Errorf("more than %d keys", wire.KeySlots)
 		}
 	}
 	_, err := r.FrameKeys()
@@ -105,12 +105,12 @@ func parseLine(line []byte) (Key, error) {
 }
 
 // FrameKeys derives the keys that sign frames.
-func (r Ring) FrameKeys() (*dataplane.Keys, error) {
+func (r Ring) FrameKeys() (*wire.Keys, error) {
 	secrets := make([][]byte, len(r))
 	for i := range r {
 		secrets[i] = r[i].Bytes()
 	}
-	return dataplane.NewKeys(secrets...)
+	return wire.NewKeys(secrets...)
 }
 
 // IDs lists the ids of the keys, in the order of the file.
@@ -123,9 +123,9 @@ func (r Ring) IDs() []string {
 }
 
 // ID derives the key's id.
-func (k Key) ID() ID { return ID(dataplane.KeyID(k.secret[:])) }
+func (k Key) ID() ID { return ID(wire.KeyID(k.secret[:])) }
 
-func (k Key) number() uint8 { return dataplane.KeyNumber(uint32(k.ID())) }
+func (k Key) number() uint8 { return wire.KeyNumber(uint32(k.ID())) }
 
 // Bytes returns the secret, from which other packages derive keys.
 func (k Key) Bytes() []byte { return k.secret[:] }

@@ -23,8 +23,9 @@ import (
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/rpc/datagram"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -55,11 +56,11 @@ var (
 
 // Daemon is the part of the daemon that the API may call.
 type Daemon interface {
-	Health() Health                  // Health returns the daemon's current status.
-	Frames() [control.Reasons]uint64 // Frames returns the data plane's frame counters, by outcome.
+	Health() Health                // Health returns the daemon's current status.
+	Frames() [rules.Reasons]uint64 // Frames returns the data plane's frame counters, by outcome.
 	// Order passes an operator command to the event loop. It returns when the loop has processed the command, or with
 	// the reason why the command was refused.
-	Order(ctx context.Context, o publish.Order, in control.HostInput) error
+	Order(ctx context.Context, o publish.Order, in protocol.HostInput) error
 	Reload() error // Reload reads the key file again.
 	// SetHTTPWarning reports why the HTTP address cannot be served. An empty string clears the warning.
 	SetHTTPWarning(why string)
@@ -67,7 +68,7 @@ type Daemon interface {
 
 // Health is the status of the daemon process.
 type Health struct {
-	Plane            dataplane.Description
+	Plane            plane.Description
 	Started          time.Time
 	Realtime, Locked bool
 	Warnings         []string
@@ -98,8 +99,8 @@ type Waiting struct {
 // NewWaiting returns the API of a daemon that has been waiting to start since the given time. The argument what
 // describes the missing prerequisite, and code is its machine-readable form.
 func NewWaiting(cfg *config.Config, what, code string, since time.Time) *Waiting {
-	state := &snapshot.State{Config: cfg, Register: func() control.Register { return control.Register{} }, Now: dataplane.Now}
-	state.SetHost(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: "absent", Awaiting: what}}})
+	state := &snapshot.State{Config: cfg, Register: func() rules.Register { return rules.Register{} }, Now: plane.Now}
+	state.SetHost(&snapshot.Host{Status: protocol.HostStatus{Group: protocol.Status{Role: "absent", Awaiting: what}}})
 	surveyor := &survey.Survey{State: state}
 	s := &Source{
 		Survey: surveyor, Records: &history.Records{Survey: surveyor},
@@ -147,12 +148,12 @@ func (i *idle) Health() Health {
 	return h
 }
 
-func (*idle) Frames() (n [control.Reasons]uint64) { return n }
+func (*idle) Frames() (n [rules.Reasons]uint64) { return n }
 
 func (i *idle) SetHTTPWarning(why string) { i.httpWarning.Set(why) }
 
 func (*idle) Reload() error { return errIdle }
 
-func (*idle) Order(context.Context, publish.Order, control.HostInput) error { return errIdle }
+func (*idle) Order(context.Context, publish.Order, protocol.HostInput) error { return errIdle }
 
 var errIdle = errors.New("the daemon cannot accept commands yet because it is waiting to start")

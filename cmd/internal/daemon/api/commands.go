@@ -7,7 +7,8 @@ import (
 	"slices"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view/publish"
 )
 
@@ -29,7 +30,7 @@ func (s *Source) readmit(ctx context.Context, o publish.Order) error {
 		return fmt.Errorf("no node %.80q; run `rollcall view` to list the nodes", o.Node)
 	}
 	group := s.Config.Groups[i].ID
-	if group == s.Config.OwnGroup().ID && s.Register().State == control.RegisterMember {
+	if group == s.Config.OwnGroup().ID && s.Register().State == rules.RegisterMember {
 		return s.doHere(ctx, o)
 	}
 	if in, l := s.currentView(); l.valid && in.Cluster.Group(group) == nil {
@@ -56,15 +57,15 @@ func (s *Source) doHere(ctx context.Context, o publish.Order) error {
 
 // commandInput translates an operator command into input for the protocol. It returns an error if the command does not
 // apply to this node in its current state.
-func (s *Source) commandInput(o publish.Order) (control.HostInput, error) {
+func (s *Source) commandInput(o publish.Order) (protocol.HostInput, error) {
 	order, isKnown := orders[o.Verb]
 	if !isKnown {
-		return control.HostInput{}, fmt.Errorf("unknown command %q", string(o.Verb))
+		return protocol.HostInput{}, fmt.Errorf("unknown command %q", string(o.Verb))
 	}
-	in := control.HostInput{Order: order, Force: o.Force, Abandon: o.Abandon, Name: o.Node}
+	in := protocol.HostInput{Order: order, Force: o.Force, Abandon: o.Abandon, Name: o.Node}
 	health, register := s.Daemon.Health(), s.Register()
-	check := control.CommandCheck{
-		Status: new(control.HostStatus), Register: &register, Now: s.Now(), HasGroups: len(s.Config.Groups) > 1, Allowed: s.Config.OwnGroup().Nodes,
+	check := protocol.CommandCheck{
+		Status: new(protocol.HostStatus), Register: &register, Now: s.Now(), HasGroups: len(s.Config.Groups) > 1, Allowed: s.Config.OwnGroup().Nodes,
 		StaysOut: !health.LeftAt.IsZero(), Unsaved: health.LeaveUnsaved, UntilStart: o.UntilStart,
 	}
 	if host := s.Host(); host != nil {
@@ -74,9 +75,9 @@ func (s *Source) commandInput(o publish.Order) (control.HostInput, error) {
 }
 
 // orders maps the commands of the API to those of the protocol.
-var orders = map[publish.Verb]control.Order{
-	publish.Leave: control.OrderLeave, publish.Join: control.OrderJoin, publish.Shutdown: control.OrderShutdown,
-	publish.Readmit: control.OrderReadmit, publish.Recover: control.OrderRecover, publish.Found: control.OrderAbandon,
+var orders = map[publish.Verb]protocol.Order{
+	publish.Leave: protocol.OrderLeave, publish.Join: protocol.OrderJoin, publish.Shutdown: protocol.OrderShutdown,
+	publish.Readmit: protocol.OrderReadmit, publish.Recover: protocol.OrderRecover, publish.Found: protocol.OrderAbandon,
 }
 
 // label returns the display name of a group.

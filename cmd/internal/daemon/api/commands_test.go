@@ -16,7 +16,8 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -24,31 +25,31 @@ import (
 func TestCommandsAreValidated(t *testing.T) {
 	for _, test := range []struct {
 		role  string
-		state control.RegisterState
+		state rules.RegisterState
 		order publish.Order
-		want  control.Order
+		want  protocol.Order
 		fails string
 	}{
-		{"leader", control.RegisterMember, publish.Order{Verb: publish.Leave}, control.OrderLeave, ""},
-		{"left", control.RegisterVacant, publish.Order{Verb: publish.Leave, UntilStart: true}, 0, "already left"},
+		{"leader", rules.RegisterMember, publish.Order{Verb: publish.Leave}, protocol.OrderLeave, ""},
+		{"left", rules.RegisterVacant, publish.Order{Verb: publish.Leave, UntilStart: true}, 0, "already left"},
 		// This makes the leave permanent.
-		{"left", control.RegisterVacant, publish.Order{Verb: publish.Leave}, control.OrderLeave, ""},
-		{"left", control.RegisterVacant, publish.Order{Verb: publish.Join}, control.OrderJoin, ""},
-		{"leader", control.RegisterMember, publish.Order{Verb: publish.Join}, 0, "has not left"},
+		{"left", rules.RegisterVacant, publish.Order{Verb: publish.Leave}, protocol.OrderLeave, ""},
+		{"left", rules.RegisterVacant, publish.Order{Verb: publish.Join}, protocol.OrderJoin, ""},
+		{"leader", rules.RegisterMember, publish.Order{Verb: publish.Join}, 0, "has not left"},
 		// The node may be about to leave.
-		{"candidate", control.RegisterJoining, publish.Order{Verb: publish.Join}, control.OrderJoin, ""},
-		{"leader", control.RegisterMember, publish.Order{Verb: publish.Shutdown}, control.OrderShutdown, ""},
-		{"absent", control.RegisterVacant, publish.Order{Verb: publish.Shutdown}, 0, "not a member"},
-		{"absent", control.RegisterVacant, publish.Order{Verb: publish.Found, Abandon: 3}, control.OrderAbandon, ""},
-		{"leader", control.RegisterMember, publish.Order{Verb: publish.Recover}, 0, "one group"},
-		{"leader", control.RegisterMember, publish.Order{Verb: "dance"}, 0, "unknown command"},
+		{"candidate", rules.RegisterJoining, publish.Order{Verb: publish.Join}, protocol.OrderJoin, ""},
+		{"leader", rules.RegisterMember, publish.Order{Verb: publish.Shutdown}, protocol.OrderShutdown, ""},
+		{"absent", rules.RegisterVacant, publish.Order{Verb: publish.Shutdown}, 0, "not a member"},
+		{"absent", rules.RegisterVacant, publish.Order{Verb: publish.Found, Abandon: 3}, protocol.OrderAbandon, ""},
+		{"leader", rules.RegisterMember, publish.Order{Verb: publish.Recover}, 0, "one group"},
+		{"leader", rules.RegisterMember, publish.Order{Verb: "dance"}, 0, "unknown command"},
 	} {
 		s, r, _ := newSource()
-		r.State, r.LeaseUntil, r.UpperUntil = test.state, control.MaxTime, control.MaxTime
-		s.SetHost(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: test.role}}})
-		var got control.HostInput
+		r.State, r.LeaseUntil, r.UpperUntil = test.state, rules.MaxTime, rules.MaxTime
+		s.SetHost(&snapshot.Host{Status: protocol.HostStatus{Group: protocol.Status{Role: test.role}}})
+		var got protocol.HostInput
 		daemon := s.Daemon.(*fakeDaemon)
-		daemon.onOrder = func(in control.HostInput) error { got = in; return nil }
+		daemon.onOrder = func(in protocol.HostInput) error { got = in; return nil }
 		err := s.Do(t.Context(), test.order)
 		if got.Order != test.want || got.Abandon != test.order.Abandon && err == nil {
 			t.Errorf("%s while %s: the loop received %+v", test.order.Verb, test.role, got)
@@ -56,7 +57,7 @@ func TestCommandsAreValidated(t *testing.T) {
 		if (err == nil) != (test.fails == "") || err != nil && !strings.Contains(err.Error(), test.fails) {
 			t.Errorf("%s while %s: %v", test.order.Verb, test.role, err)
 		}
-		if stays := got.Order == control.OrderLeave; daemon.health.LeftAt.IsZero() == stays {
+		if stays := got.Order == protocol.OrderLeave; daemon.health.LeftAt.IsZero() == stays {
 			t.Errorf("%s while %s: out since %v", test.order.Verb, test.role, daemon.health.LeftAt)
 		}
 		if err := s.Do(t.Context(), test.order); test.role == "left" && test.order.Verb == publish.Leave && err == nil {
@@ -68,10 +69,10 @@ func TestCommandsAreValidated(t *testing.T) {
 // A node without a valid view may be on the small side of a partition, so it shuts the cluster down only by force.
 func TestShutdownWithoutValidViewNeedsForce(t *testing.T) {
 	s, r, _ := newSource()
-	r.State, r.LeaseUntil = control.RegisterMember, 0
-	var got control.HostInput
-	s.Daemon.(*fakeDaemon).onOrder = func(in control.HostInput) error { got = in; return nil }
-	if err := s.Do(t.Context(), publish.Order{Verb: publish.Shutdown}); err == nil || got.Order != control.OrderNone {
+	r.State, r.LeaseUntil = rules.RegisterMember, 0
+	var got protocol.HostInput
+	s.Daemon.(*fakeDaemon).onOrder = func(in protocol.HostInput) error { got = in; return nil }
+	if err := s.Do(t.Context(), publish.Order{Verb: publish.Shutdown}); err == nil || got.Order != protocol.OrderNone {
 		t.Errorf("without force, the error is %v and the loop received %+v", err, got)
 	}
 	if err := s.Do(t.Context(), publish.Order{Verb: publish.Shutdown, Force: true}); err != nil || !got.Force {
@@ -83,8 +84,8 @@ func TestShutdownWithoutValidViewNeedsForce(t *testing.T) {
 func TestRecoverIsRefused(t *testing.T) {
 	s := sourceFor(snapshottest.TwoGroups())
 	refused := errors.New("a leader exists")
-	s.Daemon.(*fakeDaemon).onOrder = func(in control.HostInput) error {
-		if in.Order != control.OrderRecover {
+	s.Daemon.(*fakeDaemon).onOrder = func(in protocol.HostInput) error {
+		if in.Order != protocol.OrderRecover {
 			t.Errorf("ordered %v", in.Order)
 		}
 		return refused
@@ -93,7 +94,7 @@ func TestRecoverIsRefused(t *testing.T) {
 	if err := s.Do(t.Context(), order); err == nil || !strings.Contains(err.Error(), "not a top-level voter") {
 		t.Errorf("without a seat: %v", err)
 	}
-	s.Host().Status.Places[control.SeatAt(1)].Role = "follower"
+	s.Host().Status.Places[rules.SeatAt(1)].Role = "follower"
 	if err := s.Do(t.Context(), order); !errors.Is(err, refused) {
 		t.Errorf("while a leader exists: %v", err)
 	}
@@ -109,7 +110,7 @@ func TestRequestWaitsForNewView(t *testing.T) {
 	s, r, _ := newSource()
 	daemon := s.Daemon.(*fakeDaemon)
 	old := s.Installed()
-	daemon.onOrder = func(control.HostInput) error {
+	daemon.onOrder = func(protocol.HostInput) error {
 		t.Error("the loop was woken although the state is current")
 		return errors.New("too busy")
 	}
@@ -121,7 +122,7 @@ func TestRequestWaitsForNewView(t *testing.T) {
 	if valid, _ := s.Lease(old.Cluster); valid {
 		t.Fatal("a view is valid though the kernel knows of a newer one")
 	}
-	daemon.onOrder = func(control.HostInput) error {
+	daemon.onOrder = func(protocol.HostInput) error {
 		time.AfterFunc(time.Millisecond, func() { // The node may have to fetch the view from a peer.
 			s.Raise() // This notification is about something else.
 			s.Install(snapshot.NewView(&view.ClusterView{Cluster: next.Cluster, Instance: next.Instance, Top: view.Leaf(&next)}).After(old))
@@ -135,14 +136,14 @@ func TestRequestWaitsForNewView(t *testing.T) {
 	}
 
 	r.Committed.Seq++ // This view never arrives.
-	daemon.onOrder = func(control.HostInput) error { return errors.New("too busy") }
+	daemon.onOrder = func(protocol.HostInput) error { return errors.New("too busy") }
 	began := time.Now()
 	s.Look(t.Context())
 	if took := time.Since(began); took < refreshTimeout || s.View().Valid {
 		t.Errorf("gave up after %v", took)
 	}
-	r.State = control.RegisterVacant // There is no newer view to wait for.
-	daemon.onOrder = func(control.HostInput) error {
+	r.State = rules.RegisterVacant // There is no newer view to wait for.
+	daemon.onOrder = func(protocol.HostInput) error {
 		t.Error("the loop was woken although there is no view to wait for")
 		return errors.New("too busy")
 	}
@@ -157,7 +158,7 @@ func TestRequestWaitsForStartingDaemon(t *testing.T) {
 	host, in := s.Host(), s.Installed()
 	s.SetHost(nil)
 	s.Install(nil)
-	daemon.onOrder = func(control.HostInput) error {
+	daemon.onOrder = func(protocol.HostInput) error {
 		time.AfterFunc(2*refreshTimeout, func() {
 			s.Install(in)
 			s.Raise()
@@ -182,7 +183,7 @@ func TestExpectedNodesArePlanned(t *testing.T) {
 		return nil, errors.New("no route to host")
 	}
 	host := *s.Host()
-	host.Register.Committed.Members = control.Of(0, 1)
+	host.Register.Committed.Members = rules.Of(0, 1)
 	s.SetHost(&host)
 	warnings, err := s.Expect(t.Context(), publish.Expectation{Nodes: []string{"cn002", "cn005", "cn006"}, For: time.Hour, Why: "DIMMs"})
 	if err != nil || len(warnings) != 1 || !strings.HasPrefix(warnings[0], "cn002 could not be reached") {
@@ -221,12 +222,12 @@ func TestAnnouncementChecksQuorum(t *testing.T) {
 		three.Config.Groups[i] = config.Group{ID: uint16(i), Nodes: nodes}
 	}
 	three.Install(snapshot.NewView(three.Epochs.View(7)).After(nil))
-	at := three.Host().Status.At(control.SeatAt(1))
-	at.Leader, at.Roster, at.Members = "a1", &control.Roster{}, control.Bitmap{}
+	at := three.Host().Status.At(rules.SeatAt(1))
+	at.Leader, at.Roster, at.Members = "a1", &rules.Roster{}, rules.Bitmap{}
 	for slot, name := range map[uint16]string{
-		0: "a1", 1: "b1", 2: "c1", control.FirstSeat: "a1", control.FirstSeat + 1: "b1", control.FirstSeat + 2: "c1",
+		0: "a1", 1: "b1", 2: "c1", rules.FirstSeat: "a1", rules.FirstSeat + 1: "b1", rules.FirstSeat + 2: "c1",
 	} {
-		at.Roster.Seats = append(at.Roster.Seats, control.Entry{Slot: slot, Peer: control.Peer{Name: name}})
+		at.Roster.Seats = append(at.Roster.Seats, rules.Entry{Slot: slot, Peer: rules.Peer{Name: name}})
 		at.Members.Set(slot)
 	}
 	for _, c := range []struct {
@@ -280,8 +281,8 @@ func planned(s *survey.Survey, nodes ...string) *maintenance.Store {
 func TestUnsavedLeaveOrJoinCanBeRepeated(t *testing.T) {
 	for verb, role := range map[publish.Verb]string{publish.Leave: "left", publish.Join: "leader"} {
 		s, r, _ := newSource()
-		r.LeaseUntil, r.UpperUntil = control.MaxTime, control.MaxTime
-		s.SetHost(&snapshot.Host{Status: control.HostStatus{Group: control.Status{Role: role}}})
+		r.LeaseUntil, r.UpperUntil = rules.MaxTime, rules.MaxTime
+		s.SetHost(&snapshot.Host{Status: protocol.HostStatus{Group: protocol.Status{Role: role}}})
 		health := &s.Daemon.(*fakeDaemon).health
 		if verb == publish.Leave {
 			health.LeftAt = time.Now()

@@ -13,7 +13,7 @@ import (
 	"rollcall/cmd/internal/daemon/maintenance"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -27,7 +27,7 @@ func TestAnnouncedOutagePostponesTheGracePeriod(t *testing.T) {
 		return peerAnswer(), nil
 	}
 	host := *s.Host()
-	host.Register.Committed.Members = control.Of(0, 1)
+	host.Register.Committed.Members = rules.Of(0, 1)
 	host.Status.Group.Past = nil
 	s.SetHost(&host)
 	in := s.Installed()

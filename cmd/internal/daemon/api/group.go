@@ -9,8 +9,9 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -98,7 +99,7 @@ func addReplyDetails(e *publish.GroupEntry, m *snapshot.Member, host *snapshot.H
 		e.EchoAgeMS = host.At.Since(m.EchoAt).Milliseconds()
 	}
 	e.AgentExited = m.Exited
-	if m.DaemonAgeMS != control.NoAgent {
+	if m.DaemonAgeMS != rules.NoAgent {
 		e.AgentAgeMS = int64(m.DaemonAgeMS)
 	}
 	if m.Round != 0 && host.Asking.Preparing == 0 && host.Asking.Round > m.Round+1 {
@@ -121,7 +122,7 @@ func (s *Source) otherGroup(g *config.Group) (publish.GroupDocument, error) {
 		return d, nil
 	}
 	o := s.observer(in, l.valid)
-	var members control.Bitmap
+	var members rules.Bitmap
 	for _, m := range inView.Members {
 		joinedAt, _ := in.JoinedAt(m)
 		state := o.StateOf(nodeIn(inView, m))
@@ -137,7 +138,7 @@ func (s *Source) otherGroup(g *config.Group) (publish.GroupDocument, error) {
 
 // quorum returns the number of votes that is always enough for a decision. Exactly half of the members is also enough
 // if it includes the lowest slot.
-func quorum(members control.Bitmap) int {
+func quorum(members rules.Bitmap) int {
 	n := members.Len()
 	if n == 0 {
 		return 0
@@ -145,7 +146,7 @@ func quorum(members control.Bitmap) int {
 	return n/2 + 1
 }
 
-func addresses(seat *control.Entry) []string {
+func addresses(seat *rules.Entry) []string {
 	list := []string{}
 	for _, rail := range seat.Rails {
 		if rail.UDP.IsValid() {
@@ -161,7 +162,7 @@ func addresses(seat *control.Entry) []string {
 const nodeEventsMax = 16
 
 // selfEventKinds lists the kinds of event that concern the recording node itself, and therefore name no node.
-var selfEventKinds = []string{control.EventRemoved.String(), control.EventLost.String(), control.EventLeft.String(), control.EventRefused.String()}
+var selfEventKinds = []string{protocol.EventRemoved.String(), protocol.EventLost.String(), protocol.EventLeft.String(), protocol.EventRefused.String()}
 
 // Node implements publish.Source.
 func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, bool) {
@@ -209,7 +210,7 @@ func (s *Source) describeNode(m *publish.Member, root string) publish.NodeDocume
 		d.RPC, d.Addresses, d.Wire = seat.RPC, addresses(seat), s.Host().Wire(seat.Slot)
 	}
 	if name == s.Config.Node {
-		d.Wire = [2]int{control.WireVersion, control.WireVersion}
+		d.Wire = [2]int{rules.WireVersion, rules.WireVersion}
 	}
 	return d
 }
@@ -219,7 +220,7 @@ func (s *Source) denied() *publish.Denied {
 	d := &publish.Denied{Frames: map[string]uint64{}}
 	d.Calls = s.Daemon.Health().Refused
 	for i, n := range s.Daemon.Frames() {
-		if reason := control.Reason(i); n > 0 && reason.Refuses() {
+		if reason := rules.Reason(i); n > 0 && reason.Refuses() {
 			d.Frames[reason.String()] = n
 		}
 	}
@@ -244,7 +245,7 @@ func (s *Source) eventsOf(name string) []publish.EventDocument {
 }
 
 // rails describes each interface, including the members that it no longer reaches.
-func (s *Source) rails(interfaces []dataplane.OnRail) []publish.Rail {
+func (s *Source) rails(interfaces []plane.OnRail) []publish.Rail {
 	list := make([]publish.Rail, len(interfaces))
 	for i, r := range interfaces {
 		list[i] = publish.Rail{Interface: r.Interface, Address: r.Address, Attach: r.Attach}
@@ -258,7 +259,7 @@ func (s *Source) rails(interfaces []dataplane.OnRail) []publish.Rail {
 }
 
 // lostRails returns the local interfaces over which the member in a slot is unreachable.
-func (s *Source) lostRails(own *control.Status, slot uint16) (list []string) {
+func (s *Source) lostRails(own *protocol.Status, slot uint16) (list []string) {
 	for rail, name := range s.Config.Interfaces {
 		if own.LostRails[rail].Has(slot) {
 			list = append(list, name)

@@ -14,7 +14,7 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -126,7 +126,7 @@ func (q *groupQuery[D]) ask(ctx context.Context, s *Source, group uint16, node s
 	if len(s.DaemonsOf(group)) > 0 {
 		return q.askDirectly(ctx, s, group, node)
 	}
-	return survey.FastestAnswer(ctx, s.Upstream(), throughRelay(q.timeout), func(ctx context.Context, relay control.Peer) (*D, error) {
+	return survey.FastestAnswer(ctx, s.Upstream(), throughRelay(q.timeout), func(ctx context.Context, relay rules.Peer) (*D, error) {
 		return q.rpc().Send(ctx, s.Sender, relay.RPC, subject{rpc.ScopeCluster, group, node})
 	})
 }
@@ -134,7 +134,7 @@ func (q *groupQuery[D]) ask(ctx context.Context, s *Source, group uint16, node s
 // askDirectly is like ask, but uses no relay, so that a query cannot circle.
 func (q *groupQuery[D]) askDirectly(ctx context.Context, s *Source, group uint16, node string) (*D, error) {
 	a := subject{rpc.ScopeGroup, group, node}
-	return survey.FastestAnswer(ctx, s.DaemonsOf(group), q.timeout, func(ctx context.Context, daemon control.Peer) (*D, error) {
+	return survey.FastestAnswer(ctx, s.DaemonsOf(group), q.timeout, func(ctx context.Context, daemon rules.Peer) (*D, error) {
 		if daemon.Name == s.Config.Node {
 			return q.answerHere(ctx, s, a)
 		}
@@ -224,7 +224,7 @@ func (s *Source) collectStates(ctx context.Context) *groupStates {
 	isRelayOlder := false
 	if !s.knowsAllLeaders() {
 		states, err := survey.FastestAnswer(ctx, s.Upstream(), throughRelay(statesTimeout),
-			func(ctx context.Context, relay control.Peer) (*groupStates, error) {
+			func(ctx context.Context, relay rules.Peer) (*groupStates, error) {
 				return allStatesQuery.Send(ctx, s.Sender, relay.RPC, rpc.None{})
 			})
 		if err == nil {

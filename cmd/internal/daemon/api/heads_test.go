@@ -11,7 +11,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view/publish"
 )
 
@@ -20,14 +20,14 @@ func headSource(heads, seats string) *Source {
 	s := sourceFor(snapshottest.ThreeGroups("a1", true))
 	s.Config.Seats = config.SeatsFounders
 	s.Config.Founders = strings.Fields(heads)
-	s.Register = func() control.Register { return control.Register{} }
-	s.Now = func() control.Time { return 1 }
+	s.Register = func() rules.Register { return rules.Register{} }
+	s.Now = func() rules.Time { return 1 }
 	s.Install(snapshot.NewView(s.Epochs.View(7)).After(nil))
-	at := s.Host().Status.At(control.SeatAt(1))
-	at.Roster, at.Members = &control.Roster{}, control.Bitmap{}
+	at := s.Host().Status.At(rules.SeatAt(1))
+	at.Roster, at.Members = &rules.Roster{}, rules.Bitmap{}
 	for i, name := range strings.Fields(seats) {
-		slot := control.FirstSeat + uint16(i)
-		at.Roster.Seats = append(at.Roster.Seats, control.Entry{Slot: slot, Peer: control.Peer{Name: name}})
+		slot := rules.FirstSeat + uint16(i)
+		at.Roster.Seats = append(at.Roster.Seats, rules.Entry{Slot: slot, Peer: rules.Peer{Name: name}})
 		at.Members.Set(slot)
 	}
 	return s

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -198,7 +198,7 @@ func (q *inquiry) Node(ctx context.Context, name string) (publish.NodeDocument, 
 func mergeEvents(own, reported []publish.EventDocument) []publish.EventDocument {
 	all := slices.Clone(own)
 	for _, e := range reported {
-		isFirstEpoch := e.Kind == control.EventInstalled.String() && e.Level > 0 && e.From == 0 // It lists every member as new.
+		isFirstEpoch := e.Kind == protocol.EventInstalled.String() && e.Level > 0 && e.From == 0 // It lists every member as new.
 		if !isFirstEpoch && !slices.ContainsFunc(own, func(o publish.EventDocument) bool { return isSameEvent(&o, &e) }) {
 			e.Number = 0 // A client could pass the other daemon's number to this one.
 			all = append(all, e)
@@ -216,7 +216,7 @@ func isSameEvent(a, b *publish.EventDocument) bool {
 	if a.Kind != b.Kind || a.Instance != b.Instance || a.Level != b.Level || a.Group != b.Group {
 		return false
 	}
-	if a.Kind == control.EventInstalled.String() {
+	if a.Kind == protocol.EventInstalled.String() {
 		return a.To == b.To
 	}
 	return a.At.Sub(b.At).Abs() < sameEventWithin

@@ -20,7 +20,8 @@ import (
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -72,8 +73,8 @@ func (s *site) listen(name string) {
 	s.listeners[name] = l
 }
 
-func (s *site) entry(name string, slot int) control.Entry {
-	e := control.Entry{Slot: uint16(slot), Peer: control.Peer{Name: name, Incarnation: 1}}
+func (s *site) entry(name string, slot int) rules.Entry {
+	e := rules.Entry{Slot: uint16(slot), Peer: rules.Peer{Name: name, Incarnation: 1}}
 	if l := s.listeners[name]; l != nil {
 		e.RPC = l.Addr().String()
 	}
@@ -84,25 +85,25 @@ func (s *site) entry(name string, slot int) control.Entry {
 func (s *site) hostOf(g *config.Group, name string) *snapshot.Host {
 	host := &snapshot.Host{}
 	own := &host.Status.Group
-	own.Role, own.Leader, own.Roster = "follower", g.Nodes[0], &control.Roster{}
+	own.Role, own.Leader, own.Roster = "follower", g.Nodes[0], &rules.Roster{}
 	for slot, m := range s.view.Cluster.Group(g.ID).Members {
 		own.Roster.Seats = append(own.Roster.Seats, s.entry(m.Name, slot))
 		own.Members.Set(m.Slot)
 		own.States[slot] = view.Alive
 	}
 	if g.ID != 0 {
-		own.States[1], own.Past = view.Stale, []control.Past{{Name: g.Nodes[len(g.Nodes)-1], State: view.Quarantined}}
+		own.States[1], own.Past = view.Stale, []protocol.Past{{Name: g.Nodes[len(g.Nodes)-1], State: view.Quarantined}}
 	}
-	host.Register = control.Register{
-		State: control.RegisterMember, Instance: 1, Epoch: 1, LeaseUntil: control.MaxTime, UpperUntil: control.MaxTime,
-		Committed: control.Commit{Seq: 1, Members: own.Members},
+	host.Register = rules.Register{
+		State: rules.RegisterMember, Instance: 1, Epoch: 1, LeaseUntil: rules.MaxTime, UpperUntil: rules.MaxTime,
+		Committed: rules.Commit{Seq: 1, Members: own.Members},
 	}
 	if name != own.Leader {
 		return host
 	}
-	upper, seat := host.Status.At(control.LeaderAt(1)), int(control.FirstSeat)
-	own.Role, upper.Roster = "leader", &control.Roster{}
-	var voters []control.Entry
+	upper, seat := host.Status.At(rules.LeaderAt(1)), int(rules.FirstSeat)
+	own.Role, upper.Roster = "leader", &rules.Roster{}
+	var voters []rules.Entry
 	for _, group := range s.groups {
 		upper.Roster.Seats = append(upper.Roster.Seats, s.entry(group.Nodes[0], int(group.ID)))
 		for _, node := range group.Nodes[1:] {
@@ -126,7 +127,7 @@ func (s *site) start(group, slot int) *Source {
 		Config: &config.Config{
 			Cluster: "tofu", Node: name, StateDir: "/nonexistent", Groups: s.groups, Contacts: []string{s.entry("g0n0", 0).RPC},
 		},
-		Register: func() control.Register { return host.Register }, Now: func() control.Time { return 1 },
+		Register: func() rules.Register { return host.Register }, Now: func() rules.Time { return 1 },
 	}
 	state.SetHost(host)
 	state.Install(s.view)
@@ -287,8 +288,8 @@ func TestReadmitReachesTheGroup(t *testing.T) {
 	s := newSite(t, 2, 4)
 	s.start(1, 0)
 	readmitted := make(chan string, 8)
-	s.start(2, 0).Daemon.(*fakeDaemon).onOrder = func(in control.HostInput) error {
-		if in.Order == control.OrderReadmit {
+	s.start(2, 0).Daemon.(*fakeDaemon).onOrder = func(in protocol.HostInput) error {
+		if in.Order == protocol.OrderReadmit {
 			readmitted <- in.Name
 		}
 		return nil
@@ -367,9 +368,9 @@ func TestStreamAsksAGroupThatEntersTheView(t *testing.T) {
 		head := s.start(0, 0)
 		var isBack atomic.Bool
 		register := head.Register
-		head.Register = func() control.Register {
+		head.Register = func() rules.Register {
 			if lack == "lease" && !isBack.Load() {
-				return control.Register{}
+				return rules.Register{}
 			}
 			return register()
 		}

@@ -15,7 +15,8 @@ import (
 	"rollcall/cmd/internal/daemon/metric"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/packaging/version"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -117,7 +118,7 @@ func (m metrics) roles(out metric.Scrape) {
 	out.Emit(awaitingGauge, metric.Bool(own.Awaiting != ""))
 	out.Emit(twoClusters, metric.Bool(m.TwoClusters() != ""))
 	out.Emit(leftGauge, metric.Bool(own.Role == "left"))
-	for p := range control.Place(control.Places) {
+	for p := range rules.Place(rules.Places) {
 		if at := host.Status.At(p); p.Votes() && at.Role != "" {
 			out.Emit(leader, metric.Bool(at.Role == "leader"), strconv.Itoa(int(p.Level())))
 		}
@@ -195,8 +196,8 @@ func lastEnd(announcements ...*publish.Expected) (last time.Time) {
 
 func (m metrics) counters(out metric.Scrape, h *Health) {
 	for reason, n := range m.Daemon.Frames() {
-		if n > 0 && control.Reason(reason) != control.ReasonNone {
-			out.Emit(frames, float64(n), control.Reason(reason).String())
+		if n > 0 && rules.Reason(reason) != rules.ReasonNone {
+			out.Emit(frames, float64(n), rules.Reason(reason).String())
 		}
 	}
 	for result, n := range map[string]uint64{"taken": h.Accepted, "refused": h.Refused, "sent": h.Sent, "failed": h.Failed} {
@@ -304,7 +305,7 @@ func NewInstruments() *Instruments {
 	}
 	m.hooks.WithLabelValues("ok")
 	m.hooks.WithLabelValues("failed")
-	for kind := range control.EventKinds {
+	for kind := range protocol.EventKinds {
 		if kind != 0 {
 			m.events.WithLabelValues(kind.String())
 		}
@@ -319,9 +320,9 @@ func (i *Instruments) all() []prometheus.Collector {
 }
 
 // ObserveEvent counts an event. For a view change that this node led, it also records the durations.
-func (i *Instruments) ObserveEvent(e *control.Event) {
+func (i *Instruments) ObserveEvent(e *protocol.Event) {
 	i.events.WithLabelValues(e.Kind.String()).Inc()
-	if e.Kind != control.EventInstalled || e.Commit == 0 || e.Verdict == 0 {
+	if e.Kind != protocol.EventInstalled || e.Commit == 0 || e.Verdict == 0 {
 		return
 	}
 	level := strconv.Itoa(int(e.Level))

@@ -20,9 +20,10 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
 	"rollcall/cmd/internal/packaging/version"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/must"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -62,7 +63,7 @@ func busyLeader(t *testing.T) *Source {
 	s.Config.Interfaces = []string{"hsn0", "eth1"}
 	s.Config.Seats, s.Config.Founders = config.SeatsFounders, []string{"cn001"}
 	s.Config.NormallyOff = map[string]bool{"cn003": true, "cn004": true, "cn005": true, "cn006": true}
-	s.Daemon.(*fakeDaemon).health.Plane = dataplane.Description{Plane: "kernel", Transport: "udp", Rails: []dataplane.OnRail{
+	s.Daemon.(*fakeDaemon).health.Plane = plane.Description{Plane: "kernel", Transport: "udp", Rails: []plane.OnRail{
 		{Interface: "hsn0", Attach: "native"}, {Interface: "eth1", Attach: "tc"},
 	}}
 	s.Host().Members[0].RTTNS = 150_000
@@ -72,15 +73,15 @@ func busyLeader(t *testing.T) *Source {
 		}
 	}
 	s.ReportStorage(publish.StorageReport{})
-	s.Host().Status.Group.LostRails[1] = control.Of(2)
+	s.Host().Status.Group.LostRails[1] = rules.Of(2)
 	s.Maintenance = planned(s.Survey, "cn002")
 	s.Instruments.ObserveFindings(s.SetFindings([]publish.Finding{
 		{Code: publish.CodeLoss, Scope: publish.ScopeNode, Nodes: []string{"cn002"}, Rail: "hsn0", Loss: 0.05},
 		{Code: publish.CodeCheckHung, Scope: publish.ScopeNode, Nodes: []string{"cn002"}, Check: "/lustre"},
 	}, 0))
-	at := func(ms int) control.Time { return control.Time(time.Duration(ms) * time.Millisecond) }
-	s.Instruments.ObserveEvent(&control.Event{Kind: control.EventInstalled, Missed: at(100), Verdict: at(150), Commit: at(151)})
-	s.Instruments.ObserveEvent(&control.Event{Kind: control.EventInstalled}) // Another node led this change.
+	at := func(ms int) rules.Time { return rules.Time(time.Duration(ms) * time.Millisecond) }
+	s.Instruments.ObserveEvent(&protocol.Event{Kind: protocol.EventInstalled, Missed: at(100), Verdict: at(150), Commit: at(151)})
+	s.Instruments.ObserveEvent(&protocol.Event{Kind: protocol.EventInstalled}) // Another node led this change.
 	return s
 }
 
@@ -139,7 +140,7 @@ func TestRootReportsGroupsWithoutLeader(t *testing.T) {
 	if reported := groups(); !strings.Contains(reported, "group4") || strings.Contains(reported, "rack6") || strings.Contains(reported, "group5") {
 		t.Errorf("a group leader that is not the root reports\n%s", reported)
 	}
-	s.Host().Status.Places[control.SeatAt(1)].Leader = "cn001"
+	s.Host().Status.Places[rules.SeatAt(1)].Leader = "cn001"
 	s.Host().Status.Group.Role = "follower"
 	if reported := groups(); strings.Contains(reported, "group4") || !strings.Contains(reported, "rack6") || strings.Contains(reported, "group5") {
 		t.Errorf("a root that leads no group reports\n%s", reported)

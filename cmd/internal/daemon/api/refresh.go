@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view/publish"
 )
 
@@ -55,7 +55,7 @@ func (s *Source) Look(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	// An error means that the loop is busy, so it is already awake.
-	_ = s.Daemon.Order(ctx, publish.Order{}, control.HostInput{})
+	_ = s.Daemon.Order(ctx, publish.Order{}, protocol.HostInput{})
 	for changed := s.Changed(); s.Host() == nil || s.Behind(); changed = s.Changed() {
 		select {
 		case <-changed:

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view"
 )
 
@@ -26,7 +26,7 @@ func TestDocumentWaitsForViewDecidedAfterRefresh(t *testing.T) {
 		old := s.Installed()
 		next := *old.Flat()
 		next.Epoch++
-		s.Daemon.(*fakeDaemon).onOrder = func(control.HostInput) error {
+		s.Daemon.(*fakeDaemon).onOrder = func(protocol.HostInput) error {
 			s.Install(snapshot.NewView(&view.ClusterView{Cluster: next.Cluster, Instance: next.Instance, Top: view.Leaf(&next)}).After(old))
 			return nil
 		}
@@ -44,7 +44,7 @@ func TestRequestWaitsOnceForMissingView(t *testing.T) {
 		for _, isRefreshed := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
 				s, r, _ := newSource()
-				s.Daemon.(*fakeDaemon).onOrder = func(control.HostInput) error { return errors.New("too busy") }
+				s.Daemon.(*fakeDaemon).onOrder = func(protocol.HostInput) error { return errors.New("too busy") }
 				r.Committed.Seq++
 				began := time.Now()
 				if isRefreshed {

@@ -17,9 +17,10 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/packaging/version"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
 	"rollcall/control/awaiting"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -37,7 +38,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 		Virtual: s.Config.IsVirtualCluster(),
 	}
 	d.Plane, d.Attach, d.Transport = about.Plane, about.Attach, about.Transport
-	if i := slices.IndexFunc(about.Rails, func(r dataplane.OnRail) bool { return !r.Absent }); i >= 0 {
+	if i := slices.IndexFunc(about.Rails, func(r plane.OnRail) bool { return !r.Absent }); i >= 0 {
 		d.Interface, d.Address = about.Rails[i].Interface, about.Rails[i].Address
 	}
 	d.Rails = s.rails(about.Rails)
@@ -54,7 +55,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	d.Incarnation = publish.Hex(r.Incarnation)
 	d.Key, _ = snapshot.SigningKeys(&r)
 	d.Keys = snapshot.KeyIDs(&r.Keys)
-	if r.State != control.RegisterVacant && r.BeatAt != 0 { // A member uses the timing of its leader.
+	if r.State != rules.RegisterVacant && r.BeatAt != 0 { // A member uses the timing of its leader.
 		d.IntervalUS, d.Rounds = int64(r.IntervalUS), int(r.Rounds)
 	}
 	in, current := s.currentView()
@@ -84,7 +85,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 // lastInstance returns the newest instance among the host's memberships and its record. The host may be nil.
 func lastInstance(host *snapshot.Host, recorded uint32) uint32 {
 	last := recorded
-	for p := control.Place(0); host != nil && p < control.Places; p++ {
+	for p := rules.Place(0); host != nil && p < rules.Places; p++ {
 		last = max(last, host.Status.At(p).Instance)
 	}
 	return last
@@ -150,7 +151,7 @@ const mayBeCutOff = "; some hosts do not answer, so if the cluster is already ru
 
 // unreachedPeers lists the peers whose RPCs have failed recently. It takes a peer's name from the roster, or from its
 // address if that is a host name.
-func unreachedPeers(failing []rpc.Failing, seats []control.Entry) (list []publish.Call) {
+func unreachedPeers(failing []rpc.Failing, seats []rules.Entry) (list []publish.Call) {
 	names := map[string]string{}
 	for _, seat := range seats {
 		names[seat.RPC] = seat.Name
@@ -166,9 +167,9 @@ func unreachedPeers(failing []rpc.Failing, seats []control.Entry) (list []publis
 }
 
 // upperMemberships lists the node's memberships above level 0.
-func upperMemberships(s *control.HostStatus) []publish.Place {
+func upperMemberships(s *protocol.HostStatus) []publish.Place {
 	list := []publish.Place{}
-	for p := range control.Place(control.Places) {
+	for p := range rules.Place(rules.Places) {
 		if at := s.At(p); p.Level() > 0 && at.Role != "" {
 			list = append(list, publish.Place{
 				Level: at.Level, Group: at.Group, Slot: at.Slot, Seat: p.Votes(), Role: at.Role, Leader: at.Leader,
@@ -179,7 +180,7 @@ func upperMemberships(s *control.HostStatus) []publish.Place {
 	return list
 }
 
-func pacing(p *dataplane.Pacing) publish.Pacing {
+func pacing(p *plane.Pacing) publish.Pacing {
 	d := publish.Pacing{
 		Pacer: p.Pacer, Refused: p.Refused, Ticking: p.Ticking, CPU: p.CPU, Ticks: p.Ticks,
 		IntervalUS: p.Interval.Microseconds(), LateUS: p.Late.Microseconds(), LatestUS: p.Latest.Microseconds(), Lost: p.Lost,
@@ -198,9 +199,9 @@ func (s *Source) clusterReason(ctx context.Context, host *snapshot.Host, in *sna
 	seated := map[string]bool{}
 	free := 0
 	if at := host.UpperStatus(); at != nil && s.Config.Seats != config.SeatsFounders {
-		free = control.SeatsWanted
+		free = protocol.SeatsWanted
 		for _, seat := range snapshot.EntriesIn(at.Roster, at.Members) {
-			if seat.Slot >= control.FirstSeat {
+			if seat.Slot >= rules.FirstSeat {
 				seated[seat.Name] = true
 				free--
 			}
@@ -244,13 +245,13 @@ func (s *Source) Stats() publish.StatsDocument {
 	h := s.Daemon.Health()
 	d := publish.StatsDocument{
 		Schema: publish.Schema, Node: s.Config.Node, Plane: h.Plane.Plane,
-		MonoNS: snapshot.Monotonic(), Frames: make(map[string]uint64, control.Reasons),
+		MonoNS: snapshot.Monotonic(), Frames: make(map[string]uint64, rules.Reasons),
 		Wakes: h.Wakes, Steps: h.Steps, Sent: h.FramesSent, Letters: h.Messages, Views: h.Views,
 		Taken: h.Accepted, Denied: h.Refused, Failed: h.Failed,
 	}
 	for reason, n := range s.Daemon.Frames() {
-		if control.Reason(reason) != control.ReasonNone {
-			d.Frames[control.Reason(reason).String()] = n
+		if rules.Reason(reason) != rules.ReasonNone {
+			d.Frames[rules.Reason(reason).String()] = n
 		}
 	}
 	s.OnStats.Call(&d)
@@ -265,7 +266,7 @@ func (s *Source) Stats() publish.StatsDocument {
 // Version implements publish.Source.
 func (s *Source) Version() publish.VersionDocument {
 	d := publish.VersionDocument{
-		Version: version.String(), Go: runtime.Version(), Wire: [2]int{control.WireVersion, control.WireVersion}, Schema: publish.Schema,
+		Version: version.String(), Go: runtime.Version(), Wire: [2]int{rules.WireVersion, rules.WireVersion}, Schema: publish.Schema,
 	}
 	if b, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range b.Settings {
@@ -290,7 +291,7 @@ var (
 // StartupCode classifies the error that prevents a daemon from starting. The argument configured says whether the
 // daemon has loaded a valid configuration.
 func StartupCode(err error, configured bool) awaiting.Code {
-	var missing *dataplane.MissingError
+	var missing *plane.MissingError
 	switch {
 	case errors.As(err, &missing):
 		return awaiting.Interface

@@ -14,9 +14,10 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
 	"rollcall/control/awaiting"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -26,7 +27,7 @@ func TestLostRails(t *testing.T) {
 	s, _, _ := newSource()
 	s.Config.Interfaces = []string{"hsn0", "eth1"}
 	host := *s.Host()
-	host.Status.Group.LostRails[1] = control.Of(1, 2)
+	host.Status.Group.LostRails[1] = rules.Of(1, 2)
 	s.SetHost(&host)
 	if d, ok := s.Node(t.Context(), "cn003"); !ok || !slices.Equal(d.LostRails, []string{"eth1"}) {
 		t.Errorf("node cn003: %+v", d)
@@ -34,7 +35,7 @@ func TestLostRails(t *testing.T) {
 	if d, ok := s.Node(t.Context(), "cn004"); !ok || d.LostRails != nil {
 		t.Errorf("node cn004: %+v", d)
 	}
-	rails := s.rails([]dataplane.OnRail{{Interface: "hsn0"}, {Interface: "eth1", Address: "10.1.0.1:7746", Attach: "tc"}})
+	rails := s.rails([]plane.OnRail{{Interface: "hsn0"}, {Interface: "eth1", Address: "10.1.0.1:7746", Attach: "tc"}})
 	want := []publish.Rail{{Interface: "hsn0"}, {Interface: "eth1", Address: "10.1.0.1:7746", Attach: "tc", LostTo: []string{"cn002", "cn003"}}}
 	if diff := cmp.Diff(want, rails); diff != "" {
 		t.Errorf("rails (-want +got):\n%s", diff)
@@ -44,7 +45,7 @@ func TestLostRails(t *testing.T) {
 // A removed node reports both the instance and the epoch of its last view.
 func TestStatusOfARemovedNode(t *testing.T) {
 	s, r, _ := newSource()
-	*r = control.Register{}
+	*r = rules.Register{}
 	host := *s.Host()
 	host.Status.Group.Instance, host.Status.Group.Role = 0, "absent"
 	s.SetHost(&host)
@@ -66,12 +67,12 @@ func TestStatusReportsWhatTheClusterAwaits(t *testing.T) {
 	expect("", "")
 	snapshottest.MakeVoter(s.State)
 	expect("", "")
-	above := &s.Host().Status.Places[control.SeatAt(1)]
-	above.Members.Clear(control.FirstSeat + 1) // dn003's seat
+	above := &s.Host().Status.Places[rules.SeatAt(1)]
+	above.Members.Clear(rules.FirstSeat + 1) // dn003's seat
 	expect("group_seats", "seats for 1 of 2 groups: group5")
-	for slot := uint16(control.FirstSeat); slot < control.Slots; slot++ { // Fill all seats.
+	for slot := uint16(rules.FirstSeat); slot < rules.Slots; slot++ { // Fill all seats.
 		above.Members.Set(slot)
-		above.Roster = above.Roster.With(control.Entry{Slot: slot, Peer: control.Peer{Name: "cn002"}})
+		above.Roster = above.Roster.With(rules.Entry{Slot: slot, Peer: rules.Peer{Name: "cn002"}})
 	}
 	expect("", "")
 	s.Config.Groups = append(s.Config.Groups, config.Group{ID: 6, Name: "rack6"}, config.Group{ID: 7, Name: "rack7"})
@@ -87,7 +88,7 @@ func TestStatusReportsWhatTheClusterAwaits(t *testing.T) {
 	snapshottest.SetGone(s.State, gone)
 	expect("groups", "1 of 4 groups: rack7")
 	snapshottest.SetGone(s.State)
-	*above = control.Status{} // A node outside the top level must query its peers.
+	*above = protocol.Status{} // A node outside the top level must query its peers.
 	var asked []string
 	s.QueryStructure = func(_ context.Context, daemon string) (*publish.Structure, error) {
 		if asked = append(asked, daemon); len(asked) == 1 {
@@ -103,7 +104,7 @@ func TestStatusReportsWhatTheClusterAwaits(t *testing.T) {
 	expect("groups", "2 of 4 groups: rack[6-7]")
 	s.Host().Status.Group.SetReason(awaiting.Join.Reason("any text"))
 	expect("join", "any text")
-	s.Register = func() control.Register { return control.Register{} }
+	s.Register = func() rules.Register { return rules.Register{} }
 	s.Host().Status.Group.SetReason(awaiting.Reason{})
 	expect("view", awaitingView.Text)
 }
@@ -118,8 +119,8 @@ func TestStatsDocument(t *testing.T) {
 	if d.Taken != 40 || d.Denied != 2 || d.Failed != 1 {
 		t.Errorf("calls %+v", d)
 	}
-	if len(d.Frames) != int(control.Reasons)-1 {
-		t.Errorf("%d counters of %d reasons", len(d.Frames), control.Reasons-1)
+	if len(d.Frames) != int(rules.Reasons)-1 {
+		t.Errorf("%d counters of %d reasons", len(d.Frames), rules.Reasons-1)
 	}
 }
 
@@ -134,7 +135,7 @@ func TestStatusReportsDaemonProblemsWithCodes(t *testing.T) {
 	}
 	s.Stuck.Set("any text")
 	expect("disk")
-	*r = control.Register{}
+	*r = rules.Register{}
 	s.Daemon.(*fakeDaemon).health.InboundFailure = "any text"
 	expect("uncalled")
 	s.Daemon.(*fakeDaemon).health.LacksNextKey = true
@@ -179,7 +180,7 @@ func TestWaitingNodeMayBeCutOff(t *testing.T) {
 
 func TestStartupCodeClassifiesErrors(t *testing.T) {
 	got := []awaiting.Code{
-		StartupCode(&dataplane.MissingError{}, true), StartupCode(errors.New("port in use"), true), StartupCode(errors.New("syntax error"), false),
+		StartupCode(&plane.MissingError{}, true), StartupCode(errors.New("port in use"), true), StartupCode(errors.New("syntax error"), false),
 	}
 	if want := []awaiting.Code{"interface", "host", "configuration"}; !slices.Equal(got, want) {
 		t.Errorf("got codes %q, want %q", got, want)

@@ -7,7 +7,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -78,7 +78,7 @@ func (s *Source) observer(in *snapshot.View, valid bool) *snapshot.Observer {
 	r, hasView := s.Register(), in != nil && in.Cluster != nil
 	return &snapshot.Observer{
 		Self: s.Config.Node, Group: s.Config.OwnGroup().ID, Host: s.Host(),
-		IsMember:   r.State == control.RegisterMember,
+		IsMember:   r.State == rules.RegisterMember,
 		GroupIsLed: r.Leased(s.Now()) && (!hasView || r.Instance == in.Cluster.Instance),
 		HasView:    hasView, IsValid: valid,
 		AwaitsHistory: hasView && s.AwaitsMemberTimes(), ReformTime: snapshot.ReformTime(&r),

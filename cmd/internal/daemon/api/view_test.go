@@ -19,8 +19,9 @@ import (
 	"rollcall/cmd/internal/health/diagnosis"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/vm/hosting"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -28,7 +29,7 @@ import (
 // fakeDaemon implements Daemon with values that the test supplies.
 type fakeDaemon struct {
 	health  Health
-	onOrder func(control.HostInput) error
+	onOrder func(protocol.HostInput) error
 }
 
 func (d *fakeDaemon) Health() Health { return d.health }
@@ -37,17 +38,17 @@ func (d *fakeDaemon) SetHTTPWarning(string) {}
 
 func (d *fakeDaemon) Reload() error { return nil }
 
-func (d *fakeDaemon) Frames() (n [control.Reasons]uint64) {
-	n[control.ReasonBadTag], n[control.ReasonBeatRepeated] = 3, 1
+func (d *fakeDaemon) Frames() (n [rules.Reasons]uint64) {
+	n[rules.ReasonBadTag], n[rules.ReasonBeatRepeated] = 3, 1
 	return n
 }
 
-func (d *fakeDaemon) Order(_ context.Context, o publish.Order, in control.HostInput) error {
+func (d *fakeDaemon) Order(_ context.Context, o publish.Order, in protocol.HostInput) error {
 	if d.onOrder == nil {
 		return errors.New("the test has no event loop")
 	}
 	err := d.onOrder(in)
-	if err == nil && in.Order == control.OrderLeave && !o.UntilStart {
+	if err == nil && in.Order == protocol.OrderLeave && !o.UntilStart {
 		d.health.LeftAt = time.Now()
 	}
 	return err
@@ -69,7 +70,7 @@ func sourceFor(b *snapshot.State) *Source {
 		},
 		Maintenance: planned(surveyor), Instruments: NewInstruments(),
 		Daemon: &fakeDaemon{health: Health{
-			Plane: dataplane.Description{Plane: "socket"}, Accepted: 40, Refused: 2, Sent: 30, Failed: 1,
+			Plane: plane.Description{Plane: "socket"}, Accepted: 40, Refused: 2, Sent: 30, Failed: 1,
 			Failing: []rpc.Failing{{Address: "10.0.0.7:7746", Why: "no route to host"}, {Address: "cn009:7746", Why: "no such host"}},
 		}},
 	}
@@ -93,7 +94,7 @@ func waitingFor(cfg *config.Config, what string) *Waiting {
 	return w
 }
 
-func newSource() (*Source, *control.Register, *control.Time) {
+func newSource() (*Source, *rules.Register, *rules.Time) {
 	b, r, now := snapshottest.OneGroup()
 	return sourceFor(b), r, now
 }
@@ -129,11 +130,11 @@ func TestViewDocument(t *testing.T) {
 }
 
 func TestValidIsOnlyTheRegistersOwnView(t *testing.T) {
-	for name, change := range map[string]func(*control.Register){
-		"a later view is decided": func(r *control.Register) { r.Committed.Seq++ },
-		"another instance":        func(r *control.Register) { r.Instance++ },
-		"out":                     func(r *control.Register) { r.State = control.RegisterOut },
-		"the level above is lost": func(r *control.Register) { r.UpperUntil = 0 },
+	for name, change := range map[string]func(*rules.Register){
+		"a later view is decided": func(r *rules.Register) { r.Committed.Seq++ },
+		"another instance":        func(r *rules.Register) { r.Instance++ },
+		"out":                     func(r *rules.Register) { r.State = rules.RegisterOut },
+		"the level above is lost": func(r *rules.Register) { r.UpperUntil = 0 },
 	} {
 		s, r, _ := newSource()
 		change(r)
@@ -197,7 +198,7 @@ func TestOwnGroupIsKnown(t *testing.T) {
 		t.Errorf("cut off: valid %v, %s", d.Valid, states(d))
 	}
 	host := *s.Host()
-	host.Register.Committed = control.Commit{Seq: 8, Members: control.Of(0, 1)}
+	host.Register.Committed = rules.Commit{Seq: 8, Members: rules.Of(0, 1)}
 	s.SetHost(&host)
 	if got := states(s.View()); !strings.HasPrefix(got, "cn001:alive cn002:stale cn003:gone ") {
 		t.Errorf("one removed since: %s", got)
@@ -267,7 +268,7 @@ func TestBeforeTheFirstView(t *testing.T) {
 		t.Errorf("got %+v", d)
 	}
 	// The roster is from before the host rebooted.
-	roster.Register, roster.Status.Group.Past = control.Register{}, nil
+	roster.Register, roster.Status.Group.Past = rules.Register{}, nil
 	s.SetHost(&roster)
 	if d := s.View(); d.Counts[view.Absent] != 6 {
 		t.Errorf("with an old roster: %+v", d)
@@ -343,7 +344,7 @@ func TestTreeShowsCurrentLeaders(t *testing.T) {
 	itself := asking("")
 	snapshottest.MakeVoter(itself.State)
 	cut := asking("cn002:1")
-	cut.Register = func() control.Register { return control.Register{} }
+	cut.Register = func() rules.Register { return rules.Register{} }
 	for name, tc := range map[string]struct {
 		s           *Source
 		own, other  string
@@ -403,7 +404,7 @@ func TestGracefulLeaveInOtherGroupIsShown(t *testing.T) {
 	}
 	in := snapshot.NewView(s.Epochs.View(8)).After(snapshot.NewView(s.Epochs.View(7)).After(nil))
 	s.Add(publish.EventDocument{
-		Kind: control.EventInstalled.String(), Node: "a2", Leader: "b1", Level: 1,
+		Kind: protocol.EventInstalled.String(), Node: "a2", Leader: "b1", Level: 1,
 		Top: true, Instance: 1, From: 7, To: 8, Removed: []string{"b2", "c2"},
 	})
 	states := func() map[string]view.State {
@@ -430,7 +431,7 @@ func TestDocumentsAgreeOnStateTimes(t *testing.T) {
 	in := *s.Installed().WithHistory([]snapshot.Moment{1000, 1000, 1000},
 		[]snapshot.Departed{{Identity: view.Identity{Name: "cn005", Group: 4}, At: time.UnixMilli(3000)}})
 	host := *s.Host()
-	host.Status.Group.Members = control.Of(0, 1, 2)
+	host.Status.Group.Members = rules.Of(0, 1, 2)
 	host.Status.Group.States[0] = view.Alive
 	before := host
 	before.Status.Group.States[1] = view.Alive

@@ -9,10 +9,11 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
-// This file applies the rule for a cluster that was away (see control.ReturnTime). Departures outlast instances, and on
+// This file applies the rule for a cluster that was away (see protocol.ReturnTime). Departures outlast instances, and on
 // a founder they also outlast boots. The members of the last view that the next one lacks are presumed gone once they
 // have had time to come back. Meanwhile, a founder asks the groups what they know.
 
@@ -66,7 +67,7 @@ func (rs *Records) withHistory(next *snapshot.View) *snapshot.View {
 	if !last.hasGap && !next.WasAwaySince(last.View) {
 		return next.After(last.View)
 	}
-	returnTime := control.ReturnTime(rs.Config.FoundWait)
+	returnTime := protocol.ReturnTime(rs.Config.FoundWait)
 	wait := &snapshot.Presumption{Seen: last.At, Until: next.At.Add(returnTime)}
 	switch {
 	case next.Instance() == last.Instance():
@@ -152,32 +153,32 @@ func (rs *Records) keepCatchingUp(ctx context.Context) {
 func (rs *Records) catchUp(ctx context.Context) {
 	end := time.Now().Add(rs.catchUpTime())
 	for round := 0; time.Now().Before(end) && sleep(ctx, firstCatchUpPause<<round); round++ {
-		ask := func(daemon control.Entry) *rpc.MemberTimes {
+		ask := func(daemon rules.Entry) *rpc.MemberTimes {
 			ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.ScopeGroup].One)
 			defer cancel()
 			reported, _ := rs.QueryMemberTimes(ctx, daemon.RPC) // A later round makes up for a failure.
 			return reported
 		}
-		survey.QueryAll(rs.witnesses(round), ask, func(_ control.Entry, reported *rpc.MemberTimes) { rs.mergeMemberTimes(reported) })
+		survey.QueryAll(rs.witnesses(round), ask, func(_ rules.Entry, reported *rpc.MemberTimes) { rs.mergeMemberTimes(reported) })
 		rs.Raise()
 	}
 }
 
 // catchUpTime returns how long catchUp begins further rounds.
 func (rs *Records) catchUpTime() time.Duration {
-	return max(control.ReturnTime(rs.Config.FoundWait), catchUpTimeMin)
+	return max(protocol.ReturnTime(rs.Config.FoundWait), catchUpTimeMin)
 }
 
 // witnesses returns the daemons that a round of catchUp asks. The group leaders and the contacts take turns. In a
 // cluster of one group, its members replace the leaders.
-func (rs *Records) witnesses(round int) []control.Entry {
-	route, _ := rs.Route(rpc.ScopeCluster, func(host *snapshot.Host) []control.Entry { // Without a route, the contacts remain.
+func (rs *Records) witnesses(round int) []rules.Entry {
+	route, _ := rs.Route(rpc.ScopeCluster, func(host *snapshot.Host) []rules.Entry { // Without a route, the contacts remain.
 		return snapshot.EntriesIn(host.Status.Group.Roster, host.Status.Group.Members)
 	})
-	all := slices.DeleteFunc(route.Daemons, func(daemon control.Entry) bool { return daemon.Name == rs.Config.Node })
+	all := slices.DeleteFunc(route.Daemons, func(daemon rules.Entry) bool { return daemon.Name == rs.Config.Node })
 	for _, daemon := range rs.Upstream() {
-		if !slices.ContainsFunc(all, func(known control.Entry) bool { return known.RPC == daemon.RPC }) {
-			all = append(all, control.Entry{Peer: daemon})
+		if !slices.ContainsFunc(all, func(known rules.Entry) bool { return known.RPC == daemon.RPC }) {
+			all = append(all, rules.Entry{Peer: daemon})
 		}
 	}
 	if len(all) <= memberTimesPeers {

@@ -17,7 +17,8 @@ import (
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -50,7 +51,7 @@ func startHost(t *testing.T, name string) *testHost {
 }
 
 func (h *testHost) start() {
-	state := &snapshot.State{Config: h.cfg, Now: func() control.Time { return 0 }}
+	state := &snapshot.State{Config: h.cfg, Now: func() rules.Time { return 0 }}
 	state.SetHost(&snapshot.Host{})
 	h.Records = New(&survey.Survey{State: state}, nil, zerolog.Nop())
 	h.QueryMemberTimes = func(context.Context, string) (*rpc.MemberTimes, error) { return nil, errors.New("unreachable") }
@@ -77,18 +78,18 @@ func (h *testHost) powerOff() {
 // leave records a graceful departure of this node, as in a shutdown of the cluster.
 func (h *testHost) leave() {
 	time.Sleep(time.Second)
-	h.Event(&control.Event{Kind: control.EventLeft}, 0)
+	h.Event(&protocol.Event{Kind: protocol.EventLeft}, 0)
 }
 
 // bootstrap records that this node has restarted the cluster.
 func (h *testHost) bootstrap(instance uint32) {
-	h.Event(&control.Event{Kind: control.EventFounded, Level: 1, Instance: instance}, 0)
+	h.Event(&protocol.Event{Kind: protocol.EventFounded, Level: 1, Instance: instance}, 0)
 }
 
 // witness makes another host the one that answers this host's queries.
 func (h *testHost) witness(other *testHost) {
 	h.Host().Status.Group.Leader = other.cfg.Node
-	h.Host().Status.Group.Roster = &control.Roster{Seats: []control.Entry{{Peer: control.Peer{Name: other.cfg.Node}}}}
+	h.Host().Status.Group.Roster = &rules.Roster{Seats: []rules.Entry{{Peer: rules.Peer{Name: other.cfg.Node}}}}
 	h.QueryMemberTimes = func(context.Context, string) (*rpc.MemberTimes, error) { return other.MemberTimes() }
 }
 
@@ -113,9 +114,9 @@ func install(instance uint32, generation uint16, members, left string, hosts ...
 			leaves = append(leaves, view.Leaf(&groups[i]))
 		}
 	}
-	var leavers []control.Leaver
+	var leavers []protocol.Leaver
 	for name := range strings.FieldsSeq(left) {
-		leavers = append(leavers, control.LeaverOf(identityOf(name)))
+		leavers = append(leavers, protocol.LeaverOf(identityOf(name)))
 	}
 	v := &view.ClusterView{Cluster: "tofu", Instance: instance, Top: view.Compose("tofu", instance, 1, 0, generation, epoch, leaves)}
 	for _, h := range hosts {

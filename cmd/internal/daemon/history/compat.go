@@ -9,7 +9,7 @@ import (
 
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view/publish"
 )
 
@@ -21,7 +21,7 @@ func NodeThatLeft(dir string, at time.Time) string {
 	b, _ := statedir.Read(dir, statedir.EventsFile)
 	for line := range bytes.Lines(b) {
 		var e storedEvent
-		if json.Unmarshal(line, &e) == nil && e.Kind == control.EventLeft.String() && e.At.Sub(at).Abs() < time.Minute {
+		if json.Unmarshal(line, &e) == nil && e.Kind == protocol.EventLeft.String() && e.At.Sub(at).Abs() < time.Minute {
 			return e.Node
 		}
 	}
@@ -36,7 +36,7 @@ func (rs *Records) leftGracefully() map[string]bool {
 	left := map[string]bool{}
 	var lastEpochAt time.Time
 	for _, e := range rs.events.since(0) {
-		if e.Top && e.Kind == control.EventInstalled.String() {
+		if e.Top && e.Kind == protocol.EventInstalled.String() {
 			if slices.Contains(e.Joined, rs.Config.Node) { // This node has missed the events since its last epoch.
 				rs.forgetNodesThatDepartedAfter(lastEpochAt, left)
 			}

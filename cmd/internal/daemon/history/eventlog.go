@@ -22,7 +22,7 @@ import (
 
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/host/disk"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view/publish"
 )
 
@@ -111,7 +111,7 @@ func (l *eventLog) own() []publish.EventDocument { return l.since(l.startNumber)
 // that have the same number.
 func (l *eventLog) installed(instance uint32, number uint64, hash string) *publish.EventDocument {
 	for _, e := range slices.Backward(l.since(0)) {
-		if e.Kind == control.EventInstalled.String() && e.Instance == instance && e.To == number && e.Hash == hash {
+		if e.Kind == protocol.EventInstalled.String() && e.Instance == instance && e.To == number && e.Hash == hash {
 			return &e
 		}
 	}

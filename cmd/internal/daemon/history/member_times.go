@@ -8,7 +8,8 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -18,9 +19,9 @@ import (
 // on a client's first request in a large one.
 
 const (
-	SmallCluster     = control.Slots // the maximum number of nodes in a small cluster
-	memberTimesTries = 3             // the number of attempts to merge an answer into the installed view
-	memberTimesPeers = 4             // the number of peers that one round of catchUp queries
+	SmallCluster     = rules.Slots // the maximum number of nodes in a small cluster
+	memberTimesTries = 3           // the number of attempts to merge an answer into the installed view
+	memberTimesPeers = 4           // the number of peers that one round of catchUp queries
 )
 
 // fetchPauses returns the pause before each fetch. When a cluster starts, the peers may get their first view later than
@@ -33,7 +34,7 @@ func (rs *Records) fetchPauses() []time.Duration {
 // bootstrapped reports whether this daemon recorded the bootstrap of an instance.
 func (rs *Records) bootstrapped(instance uint32) bool {
 	return slices.ContainsFunc(rs.events.own(), func(e publish.EventDocument) bool {
-		return e.Kind == control.EventFounded.String() && e.Top && e.Instance == instance
+		return e.Kind == protocol.EventFounded.String() && e.Top && e.Instance == instance
 	})
 }
 

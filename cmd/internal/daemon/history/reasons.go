@@ -15,6 +15,8 @@ import (
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -32,14 +34,14 @@ const (
 
 // isMultiGroupEpoch reports whether e records an epoch of a cluster with several groups.
 func isMultiGroupEpoch(e *publish.EventDocument) bool {
-	return e.Top && e.Level > 0 && e.Kind == control.EventInstalled.String()
+	return e.Top && e.Level > 0 && e.Kind == protocol.EventInstalled.String()
 }
 
 // TopMembers maps the slots of the top level to node names. It contains the group leaders and the voters.
 type TopMembers map[uint16]string
 
 // TopMembersIn returns the roster's entries whose slots are in members.
-func TopMembersIn(r *control.Roster, members control.Bitmap) TopMembers {
+func TopMembersIn(r *rules.Roster, members rules.Bitmap) TopMembers {
 	p := TopMembers{}
 	for _, seat := range snapshot.EntriesIn(r, members) {
 		p[seat.Slot] = seat.Name
@@ -54,13 +56,13 @@ func (m TopMembers) describeChanges(before TopMembers) string {
 		return ""
 	}
 	var added, removed, leaderEvent []string
-	for slot := range uint16(control.Slots) {
+	for slot := range uint16(rules.Slots) {
 		now, previous := m[slot], before[slot]
 		switch {
 		case now == previous:
-		case slot < control.FirstSeat && now != "":
+		case slot < rules.FirstSeat && now != "":
 			leaderEvent = append(leaderEvent, fmt.Sprintf("group %d led by %s", slot, now))
-		case slot >= control.FirstSeat:
+		case slot >= rules.FirstSeat:
 			added, removed = append(added, now), append(removed, previous)
 		}
 	}
@@ -248,7 +250,7 @@ func (rs *Records) Change(ctx context.Context, c rpc.Change) (*publish.EventDocu
 func (rs *Records) findChange(c rpc.Change) *publish.EventDocument {
 	for _, list := range [][]publish.EventDocument{rs.recorder.queuedComplete(), rs.events.since(0)} {
 		for i := len(list) - 1; i >= 0; i-- {
-			if e := &list[i]; e.Kind == control.EventInstalled.String() && e.CommitNS != 0 &&
+			if e := &list[i]; e.Kind == protocol.EventInstalled.String() && e.CommitNS != 0 &&
 				e.Instance == c.Instance && e.To == c.To && e.Hash == c.Hash {
 				return e
 			}

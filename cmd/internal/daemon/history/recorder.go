@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view/publish"
 )
 
@@ -75,7 +75,7 @@ func isIncomplete(e *publish.EventDocument) bool {
 	if isMultiGroupEpoch(e) {
 		return e.From != 0 && e.Leader == e.Node && len(e.Removed) > 0
 	}
-	return e.Level == 0 && e.Kind == control.EventInstalled.String() && e.CommitNS == 0 && e.Leader != "" && e.Leader != e.Node
+	return e.Level == 0 && e.Kind == protocol.EventInstalled.String() && e.CommitNS == 0 && e.Leader != "" && e.Leader != e.Node
 }
 
 // complete queries the missing details of an event, with up to queryTries attempts.

@@ -12,7 +12,8 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -42,7 +43,7 @@ type Records struct {
 	// missedChanges is the difference between previousView and this daemon's first view.
 	missedChanges *publish.DiffDocument
 	// leavers holds the argument of NoteLeavers until the next view is installed.
-	leavers []control.Leaver
+	leavers []protocol.Leaver
 
 	// lacksHistory is set until keepFetching ends, if the first view lacks a join time or if the cluster has had views
 	// between the previous daemon's last and that one.
@@ -130,7 +131,7 @@ func (rs *Records) previousView() *snapshot.View {
 
 // NoteLeavers records that nodes left gracefully. If a view comes with them, call InstallView afterwards, so that no
 // reader sees that view without the reason.
-func (rs *Records) NoteLeavers(leavers []control.Leaver) {
+func (rs *Records) NoteLeavers(leavers []protocol.Leaver) {
 	rs.leavers = leavers
 	if in := rs.Installed(); in != nil {
 		rs.Install(in.WithLeavers(leavers))
@@ -148,16 +149,16 @@ func (rs *Records) withOriginalTime(in *snapshot.View) *snapshot.View {
 	}
 	since := *in
 	since.At = previous.At
-	if ago := uint64(rs.Now().Since(control.Time(previous.InstallNS))); ago < in.MonoNS {
+	if ago := uint64(rs.Now().Since(rules.Time(previous.InstallNS))); ago < in.MonoNS {
 		since.MonoNS -= ago
 	}
 	return &since
 }
 
 // Event records a protocol event. hash is the hash of the installed view, or 0 for other kinds of event.
-func (rs *Records) Event(e *control.Event, hash uint64) {
+func (rs *Records) Event(e *protocol.Event, hash uint64) {
 	d := rs.eventDocument(e, hash, rs.Now(), time.Now())
-	if e.Kind == control.EventLeft && e.Level == 0 {
+	if e.Kind == protocol.EventLeft && e.Level == 0 {
 		rs.leftAt.Store(int64(snapshot.MomentOf(time.Now())))
 		rs.scheduleSave()
 	}
@@ -177,7 +178,7 @@ func (rs *Records) Event(e *control.Event, hash uint64) {
 // adjustFirstView rewrites the event for a daemon's first view so that it lists only the changes since the previous
 // daemon. It returns false if the view has already been recorded.
 func (rs *Records) adjustFirstView(d *publish.EventDocument) bool {
-	if d.Kind != control.EventInstalled.String() || d.From != 0 || d.Hash == "" {
+	if d.Kind != protocol.EventInstalled.String() || d.From != 0 || d.Hash == "" {
 		return true
 	}
 	if rs.events.installed(d.Instance, d.To, d.Hash) != nil {
@@ -191,7 +192,7 @@ func (rs *Records) adjustFirstView(d *publish.EventDocument) bool {
 
 // eventDocument converts a protocol event to its API form. now and wall are the same instant on the protocol's clock
 // and on the wall clock. hash is the hash of the installed view, or 0.
-func (rs *Records) eventDocument(e *control.Event, hash uint64, now control.Time, wall time.Time) publish.EventDocument {
+func (rs *Records) eventDocument(e *protocol.Event, hash uint64, now rules.Time, wall time.Time) publish.EventDocument {
 	d := publish.EventDocument{
 		Kind: e.Kind.String(), At: wall.Add(-now.Since(e.At)), AtNS: uint64(e.At), Node: rs.Config.Node,
 		Instance: e.Instance, Level: e.Level, Group: e.Group, Top: e.Level > 0 || len(rs.Config.Groups) == 1,
@@ -199,10 +200,10 @@ func (rs *Records) eventDocument(e *control.Event, hash uint64, now control.Time
 		Joined: e.Joined, Removed: e.Removed, Nodes: e.Nodes, Why: e.Why, RoundsUsed: e.Rounds,
 		LastEvidenceNS: uint64(e.Missed), VerdictNS: uint64(e.Verdict), CommitNS: uint64(e.Commit), InstallNS: uint64(e.Install),
 	}
-	if e.Kind == control.EventSuspect {
+	if e.Kind == protocol.EventSuspect {
 		d.Removed, d.Suspected = nil, e.Removed // Suspected nodes are still members.
 	}
-	if e.Kind == control.EventRailLost || e.Kind == control.EventRailBack {
+	if e.Kind == protocol.EventRailLost || e.Kind == protocol.EventRailBack {
 		d.Rail = rs.Config.Interfaces[e.Rail]
 	}
 	if hash != 0 {

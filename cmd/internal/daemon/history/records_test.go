@@ -17,7 +17,8 @@ import (
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -25,10 +26,10 @@ import (
 // A restart of the daemon causes no event and keeps the view's age. Only changes that happened while no daemon was
 // running are reported, both as events and in diffs.
 func TestRestartReportsOnlyMissedChanges(t *testing.T) {
-	dir, clock := t.TempDir(), control.Time(time.Hour)
+	dir, clock := t.TempDir(), rules.Time(time.Hour)
 	begin := func() *Records {
 		cfg := &config.Config{Cluster: "tofu", Node: "cn001", StateDir: dir, Groups: make([]config.Group, 1)}
-		return New(&survey.Survey{State: &snapshot.State{Config: cfg, Now: func() control.Time { return clock }}}, nil, zerolog.Nop())
+		return New(&survey.Survey{State: &snapshot.State{Config: cfg, Now: func() rules.Time { return clock }}}, nil, zerolog.Nop())
 	}
 	install := func(s *Records, epoch, from uint64, leader string, names ...string) publish.EventDocument {
 		flat := &view.View{Cluster: "tofu", Instance: 2, Epoch: epoch, Leader: leader}
@@ -37,8 +38,8 @@ func TestRestartReportsOnlyMissedChanges(t *testing.T) {
 		}
 		v := &view.ClusterView{Cluster: "tofu", Instance: 2, Leader: leader, Top: view.Leaf(flat)}
 		s.InstallView(snapshot.NewView(v), nil)
-		s.Event(&control.Event{
-			Kind: control.EventInstalled, At: clock, Install: clock, Instance: 2, From: from, To: epoch, Leader: "cn001", Joined: names,
+		s.Event(&protocol.Event{
+			Kind: protocol.EventInstalled, At: clock, Install: clock, Instance: 2, From: from, To: epoch, Leader: "cn001", Joined: names,
 		}, v.Hash())
 		list := s.events.since(0)
 		return list[len(list)-1]
@@ -77,11 +78,11 @@ func TestRestartReportsOnlyMissedChanges(t *testing.T) {
 func TestEventDocument(t *testing.T) {
 	wall := time.Unix(1000, 0)
 	s := recording(&snapshot.State{Config: &config.Config{Node: "n", Groups: []config.Group{{ID: 0}, {ID: 3}}}})
-	e := &control.Event{
-		Kind: control.EventInstalled, At: 7e9, Instance: 1, Level: 1, From: 7, To: 8,
-		Ballot: control.NewBallot(1, 2, 3), Leader: "a", Removed: []string{"b"},
+	e := &protocol.Event{
+		Kind: protocol.EventInstalled, At: 7e9, Instance: 1, Level: 1, From: 7, To: 8,
+		Ballot: rules.NewBallot(1, 2, 3), Leader: "a", Removed: []string{"b"},
 		Why: "silent", Rounds: 1, Missed: 4e9, Verdict: 5e9, Commit: 6e9, Install: 7e9,
-		Evidence: []control.Evidence{{Name: "b", Slot: 1, LastEcho: 3e9, Missed: 5, Why: "silent"}},
+		Evidence: []protocol.Evidence{{Name: "b", Slot: 1, LastEcho: 3e9, Missed: 5, Why: "silent"}},
 	}
 	want := publish.EventDocument{
 		Kind: "installed", At: time.Unix(997, 0), AtNS: 7e9, Node: "n", Instance: 1,
@@ -92,14 +93,14 @@ func TestEventDocument(t *testing.T) {
 	if diff := cmp.Diff(want, s.eventDocument(e, 0xabc, 10e9, wall)); diff != "" {
 		t.Errorf("event (-want +got):\n%s", diff)
 	}
-	if d := s.eventDocument(&control.Event{Group: 3, To: 9}, 0, 0, wall); d.Top || d.Group != 3 || d.Hash != "" {
+	if d := s.eventDocument(&protocol.Event{Group: 3, To: 9}, 0, 0, wall); d.Top || d.Group != 3 || d.Hash != "" {
 		t.Errorf("event for a group below the top level: %+v", d)
 	}
 }
 
 func TestSuspectsAreNotRemoved(t *testing.T) {
 	s := recording(&snapshot.State{Config: &config.Config{Groups: make([]config.Group, 1)}})
-	d := s.eventDocument(&control.Event{Kind: control.EventSuspect, Removed: []string{"b"}}, 0, 0, time.Now())
+	d := s.eventDocument(&protocol.Event{Kind: protocol.EventSuspect, Removed: []string{"b"}}, 0, 0, time.Now())
 	if d.Removed != nil || len(d.Suspected) != 1 {
 		t.Errorf("removed %v, suspected %v; want just b suspected", d.Removed, d.Suspected)
 	}
@@ -108,7 +109,7 @@ func TestSuspectsAreNotRemoved(t *testing.T) {
 // An event identifies a rail by the name of this node's interface.
 func TestRailsHaveNames(t *testing.T) {
 	s := recording(&snapshot.State{Config: &config.Config{Interfaces: []string{"hsn0", "eth1"}}})
-	d := s.eventDocument(&control.Event{Kind: control.EventRailLost, Rail: 1, Nodes: []string{"cn002"}}, 0, 0, time.Now())
+	d := s.eventDocument(&protocol.Event{Kind: protocol.EventRailLost, Rail: 1, Nodes: []string{"cn002"}}, 0, 0, time.Now())
 	if d.Kind != "rail_lost" || d.Rail != "eth1" || !slices.Equal(d.Nodes, []string{"cn002"}) || d.Removed != nil {
 		t.Errorf("event: %+v", d)
 	}
@@ -173,7 +174,7 @@ func TestMemberTimesSurviveRestart(t *testing.T) {
 }
 
 func TestTopLevelChangesAreDescribed(t *testing.T) {
-	seat := func(n uint16) uint16 { return control.FirstSeat + n }
+	seat := func(n uint16) uint16 { return rules.FirstSeat + n }
 	before := TopMembers{0: "a1", 1: "b1", seat(0): "a1", seat(1): "b1", seat(2): "c1"}
 	for _, c := range []struct {
 		now  TopMembers

@@ -8,7 +8,7 @@ import (
 
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // Announced nodes may come and go while this node is out of the cluster. Sync would not notice that, because an end does
@@ -38,7 +38,7 @@ type missedEnds struct {
 // members of a group that was cut off keep their incarnations. A daemon that was stopped has missed views too, although
 // its kernel has kept the node in the cluster.
 func (s *Store) noteRejoin() {
-	wasStopped := time.Since(s.missed.checkedAt) >= control.Nap(s.survey.Config.AgentGrace)+stallMin
+	wasStopped := time.Since(s.missed.checkedAt) >= protocol.Nap(s.survey.Config.AgentGrace)+stallMin
 	s.missed.checkedAt = time.Now()
 	host := s.survey.Host()
 	if host == nil || !host.Register.Valid(host.At) {

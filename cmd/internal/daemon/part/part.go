@@ -7,7 +7,7 @@ import (
 
 	"rollcall/cmd/internal/daemon/metric"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view/publish"
 )
 
@@ -35,9 +35,9 @@ type Registry struct {
 	OnScrape Callbacks[metric.Scrape]
 
 	// The event loop calls these, so they must not block.
-	BeforePublish Callbacks[*control.HostOutput] // before programs can read the view of a step, if it has one
-	AfterInstall  Callbacks[*control.HostOutput] // after the API can read that view
-	OnSnapshot    Notifications                  // after the loop has published a snapshot of the host
+	BeforePublish Callbacks[*protocol.HostOutput] // before programs can read the view of a step, if it has one
+	AfterInstall  Callbacks[*protocol.HostOutput] // after the API can read that view
+	OnSnapshot    Notifications                   // after the loop has published a snapshot of the host
 
 	// OnAnnouncement is called when the operators' announcements change. It must not block either.
 	OnAnnouncement Notifications

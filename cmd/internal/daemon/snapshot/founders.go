@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"rollcall/control"
+	"rollcall/control/record"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 )
@@ -57,7 +57,7 @@ func (state *State) FounderWarnings() []string {
 
 // pendingFounders describes a change of the founders that the cluster has not completed. It returns "" if there is
 // none.
-func pendingFounders(l *control.FounderList, configured []string) string {
+func pendingFounders(l *record.FounderList, configured []string) string {
 	switch {
 	case l.Identity() == 0 || l.Is(configured):
 		return ""
@@ -71,7 +71,7 @@ func pendingFounders(l *control.FounderList, configured []string) string {
 
 // strangersAsFounders warns of a file in which nodes that may never have heard of the cluster are a majority of the
 // founders. It returns "" for any other file.
-func strangersAsFounders(members *view.Group, l *control.FounderList, configured []string) string {
+func strangersAsFounders(members *view.Group, l *record.FounderList, configured []string) string {
 	strangers := slices.DeleteFunc(slices.Clone(configured), l.Has)
 	for m := range members.All() {
 		strangers = slices.DeleteFunc(strangers, func(name string) bool { return name == m.Name })

@@ -4,13 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"rollcall/control"
+	"rollcall/control/record"
 	"rollcall/view"
 )
 
 func TestWarnsIfMostFoundersInTheFileAreStrangers(t *testing.T) {
 	members := view.Leaf(&view.View{Members: []view.Identity{{Name: "head1"}, {Name: "cn1", Slot: 1}}})
-	recorded := &control.FounderList{Drawn: 1, Names: []string{"head1", "off"}}
+	recorded := &record.FounderList{Drawn: 1, Names: []string{"head1", "off"}}
 	for configured, want := range map[string]string{
 		"head1 head2 head3": "(head[2-3])",
 		"head2":             "(head2)",

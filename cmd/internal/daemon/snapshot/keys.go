@@ -2,15 +2,15 @@ package snapshot
 
 import (
 	"rollcall/cmd/internal/config/key"
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // SigningKeys returns the ID of the key that signs this node's frames, and during a rotation the ID of the next key.
-func SigningKeys(r *control.Register) (key, next string) {
+func SigningKeys(r *rules.Register) (key, next string) {
 	if r.Newest != r.Key {
-		next = keyID(r.Keys[r.Newest%control.KeySlots])
+		next = keyID(r.Keys[r.Newest%rules.KeySlots])
 	}
-	return keyID(r.Keys[r.Key%control.KeySlots]), next
+	return keyID(r.Keys[r.Key%rules.KeySlots]), next
 }
 
 func keyID(id uint32) string {
@@ -21,7 +21,7 @@ func keyID(id uint32) string {
 }
 
 // KeyIDs returns the IDs of the keys that a node holds.
-func KeyIDs(ids *control.KeyIDs) []string {
+func KeyIDs(ids *rules.KeyIDs) []string {
 	list := []string{}
 	for _, id := range ids {
 		if id != 0 {

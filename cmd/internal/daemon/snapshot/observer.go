@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view"
 )
 
@@ -109,7 +109,7 @@ func (o *Observer) ownGroupOn(n *Node) (k groupKnowledge) {
 	if n.InView && !k.removedSince {
 		return k
 	}
-	if i := slices.IndexFunc(status.Past, func(p control.Past) bool { return p.Name == n.Name }); i >= 0 {
+	if i := slices.IndexFunc(status.Past, func(p protocol.Past) bool { return p.Name == n.Name }); i >= 0 {
 		k.past = status.Past[i].State
 	}
 	if status.Roster == nil {

@@ -4,7 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -14,7 +15,7 @@ func TestStateOf(t *testing.T) {
 	peer, removed := Node{Name: "peer", Group: 1, InView: true, Slot: 1, Seq: 7}, Node{Name: "former", Group: 1, InView: true, Slot: 2, Seq: 7}
 	out := func(name string, group uint16, d *Departed) Node { return Node{Name: name, Group: group, Departure: d} }
 	past := func(state view.State) func(*Observer) {
-		return func(o *Observer) { o.Host.Status.Group.Past = []control.Past{{Name: "former", State: state}} }
+		return func(o *Observer) { o.Host.Status.Group.Past = []protocol.Past{{Name: "former", State: state}} }
 	}
 	proposed := func(o *Observer) { o.Host.Register.Accepted.New.Set(2) }
 	departed := func(incarnation uint64, left bool) *Departed {
@@ -54,9 +55,9 @@ func TestStateOf(t *testing.T) {
 		"the same once a peer reports a leave": {out("former", 1, departed(3, true)), nil, view.Left},
 		"a roster from before the boot":        {out("former", 1, nil), func(o *Observer) { o.HasView = false }, view.Absent},
 	} {
-		h := &Host{Register: control.Register{Committed: control.Commit{Seq: 8, Members: control.Of(0, 1)}}}
+		h := &Host{Register: rules.Register{Committed: rules.Commit{Seq: 8, Members: rules.Of(0, 1)}}}
 		h.Status.Group.States[1] = view.Stale
-		h.Status.Group.Roster = &control.Roster{Seats: []control.Entry{{Slot: 2, Peer: control.Peer{Name: "former", Incarnation: 3}}}}
+		h.Status.Group.Roster = &rules.Roster{Seats: []rules.Entry{{Slot: 2, Peer: rules.Peer{Name: "former", Incarnation: 3}}}}
 		o := &Observer{Self: "self", Group: 1, Host: h, IsMember: true, GroupIsLed: true, HasView: true, IsValid: true, ReformTime: time.Hour}
 		if c.change != nil {
 			c.change(o)
@@ -73,7 +74,7 @@ func TestWithLeavers(t *testing.T) {
 	before := Recorded(&view.View{}, nil, []Departed{{Identity: a}, {Identity: b}})
 	earlier := b
 	earlier.Incarnation--
-	after := before.WithLeavers([]control.Leaver{control.LeaverOf(a), control.LeaverOf(earlier), {Group: 9}})
+	after := before.WithLeavers([]protocol.Leaver{protocol.LeaverOf(a), protocol.LeaverOf(earlier), {Group: 9}})
 	if gone := after.Gone(); len(gone) != 2 || !gone[0].Left || gone[1].Left {
 		t.Errorf("departures %+v, want only a to have left", gone)
 	}

@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -20,8 +21,8 @@ type State struct {
 	Config *config.Config
 	// Register reads the current acceptor state from the data plane. It is not cached, because the kernel extends the
 	// lease while the loop sleeps.
-	Register func() control.Register
-	Now      func() control.Time
+	Register func() rules.Register
+	Now      func() rules.Time
 	Epochs   Epochs
 	Stuck    Notice // Stuck describes what blocks the event loop, if anything does.
 	// ConfigProblem describes why the configuration does not fit the view, if it does not.
@@ -99,18 +100,18 @@ func (state *State) Behind() bool {
 }
 
 // GroupStatus returns this node's status in its own group. The result is empty before the first snapshot.
-func (state *State) GroupStatus() *control.Status {
+func (state *State) GroupStatus() *protocol.Status {
 	if host := state.Host(); host != nil {
 		return &host.Status.Group
 	}
-	return &control.Status{}
+	return &protocol.Status{}
 }
 
 // Rank returns this node's slot number. Members use it to stagger their requests.
 func (state *State) Rank() int { return int(state.GroupStatus().Slot) }
 
 // RosterEntries returns the roster of this node's group, or nil if it is not known.
-func (state *State) RosterEntries() []control.Entry {
+func (state *State) RosterEntries() []rules.Entry {
 	if own := state.GroupStatus(); own.Roster != nil {
 		return own.Roster.Seats
 	}
@@ -118,7 +119,7 @@ func (state *State) RosterEntries() []control.Entry {
 }
 
 // RosterEntry returns the named node's entry in that roster, or nil.
-func (state *State) RosterEntry(name string) *control.Entry {
+func (state *State) RosterEntry(name string) *rules.Entry {
 	if own := state.GroupStatus(); own.Roster != nil {
 		return own.Roster.Named(name)
 	}

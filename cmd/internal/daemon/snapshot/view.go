@@ -7,7 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -147,11 +148,11 @@ func (d *Departed) MayReturn(reformTime time.Duration) bool {
 }
 
 // WithLeavers returns the view with the given departures marked as graceful. It returns sv if that changes nothing.
-func (sv *View) WithLeavers(leavers []control.Leaver) *View {
+func (sv *View) WithLeavers(leavers []protocol.Leaver) *View {
 	next := sv
 	for _, leaver := range leavers {
 		g := *next.groups.find(leaver.Group)
-		i := slices.IndexFunc(g.gone, func(m Departed) bool { return !m.Left && control.LeaverOf(m.Identity) == leaver })
+		i := slices.IndexFunc(g.gone, func(m Departed) bool { return !m.Left && protocol.LeaverOf(m.Identity) == leaver })
 		if i < 0 {
 			continue
 		}
@@ -187,7 +188,7 @@ func (sv *View) MayReturn(group uint16, reformTime time.Duration) bool {
 // ReformTime returns an upper bound on the time that the survivors of a group need to re-form it after losing their
 // quorum. They consider their leader silent after 2(k+1) intervals, where k is the number of rounds that a node may
 // miss, and then retry with a growing backoff.
-func ReformTime(r *control.Register) time.Duration { return 2*r.Calm() + 10*time.Second }
+func ReformTime(r *rules.Register) time.Duration { return 2*r.Calm() + 10*time.Second }
 
 // ChangesSince returns the difference from the previous daemon's last view. It returns nil if that view is unknown,
 // belongs to another instance or is not older.

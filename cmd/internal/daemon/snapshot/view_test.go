@@ -5,7 +5,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -72,19 +73,19 @@ func TestDiffOfGroups(t *testing.T) {
 // shown with its current state.
 func TestStatesOfSlots(t *testing.T) {
 	s := &Host{}
-	if s.States() != [control.Slots]uint32{} {
+	if s.States() != [rules.Slots]uint32{} {
 		t.Error("slots have states although there is no roster")
 	}
 	own := &s.Status.Group
-	own.Roster = &control.Roster{Seats: []control.Entry{
-		{Peer: control.Peer{Name: "cn001"}, Slot: 0}, {Peer: control.Peer{Name: "cn002"}, Slot: 1},
-		{Peer: control.Peer{Name: "cn003"}, Slot: 2}, {Peer: control.Peer{Name: "cn004"}, Slot: 5},
+	own.Roster = &rules.Roster{Seats: []rules.Entry{
+		{Peer: rules.Peer{Name: "cn001"}, Slot: 0}, {Peer: rules.Peer{Name: "cn002"}, Slot: 1},
+		{Peer: rules.Peer{Name: "cn003"}, Slot: 2}, {Peer: rules.Peer{Name: "cn004"}, Slot: 5},
 	}}
-	own.Members = control.Of(0, 1)
+	own.Members = rules.Of(0, 1)
 	own.States[0], own.States[1] = view.Alive, view.Suspect
-	own.Past = []control.Past{{Name: "cn003", State: view.Gone}, {Name: "cn009", State: view.Left}, {Name: "cn002", State: view.Gone}}
-	s.Register.Accepted.New = control.Of(0, 1, 5)
-	want := [control.Slots]uint32{0: uint32(view.Alive), 1: uint32(view.Suspect), 2: uint32(view.Gone), 5: uint32(view.Joining)}
+	own.Past = []protocol.Past{{Name: "cn003", State: view.Gone}, {Name: "cn009", State: view.Left}, {Name: "cn002", State: view.Gone}}
+	s.Register.Accepted.New = rules.Of(0, 1, 5)
+	want := [rules.Slots]uint32{0: uint32(view.Alive), 1: uint32(view.Suspect), 2: uint32(view.Gone), 5: uint32(view.Joining)}
 	if got := s.States(); got != want {
 		t.Errorf("states %v, want %v", got[:8], want[:8])
 	}
@@ -93,7 +94,7 @@ func TestStatesOfSlots(t *testing.T) {
 // A node's state time is the time at which it entered that state. Periods in which the node was suspect or unknown do
 // not reset the time since which it has been alive.
 func TestStateTimes(t *testing.T) {
-	roster := &control.Roster{Seats: []control.Entry{{Peer: control.Peer{Name: "cn001"}, Slot: 0}}}
+	roster := &rules.Roster{Seats: []rules.Entry{{Peer: rules.Peer{Name: "cn001"}, Slot: 0}}}
 	var last *Host
 	for _, step := range []struct {
 		at    Moment
@@ -108,9 +109,9 @@ func TestStateTimes(t *testing.T) {
 		own := &s.Status.Group
 		own.Roster = roster
 		if step.state == view.Gone || step.state == view.Probation {
-			own.Past = []control.Past{{Name: "cn001", State: step.state}}
+			own.Past = []protocol.Past{{Name: "cn001", State: step.state}}
 		} else {
-			own.Members, own.States[0] = control.Of(0), step.state
+			own.Members, own.States[0] = rules.Of(0), step.state
 		}
 		s.TrackStates(last, step.at)
 		last = s

@@ -12,17 +12,19 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
 )
 
 // Cache is the protocol state that a restarted daemon reuses within the same boot. Safety does not depend on it, but
 // availability does: if no daemon of a group has the roster of its view, the group has no valid view until it is
 // re-formed. If state_dir is full, the cache is therefore written to the run directory.
 type Cache struct {
-	Held       [control.Places][]*control.Roster
-	Departures []control.Departure
+	Held       [rules.Places][]*rules.Roster
+	Departures []protocol.Departure
 	// Founders is zero on a founder. It is the only part that still applies after a reboot.
-	Founders control.FounderList
+	Founders record.FounderList
 }
 
 // CacheWriter holds the current Cache and writes it to disk in the background.
@@ -32,7 +34,7 @@ type CacheWriter struct {
 }
 
 // NewCacheWriter returns a CacheWriter that begins with the state that Recall has read into c.
-func NewCacheWriter(cfg *config.Config, log zerolog.Logger, c *control.HostConfig) *CacheWriter {
+func NewCacheWriter(cfg *config.Config, log zerolog.Logger, c *protocol.HostConfig) *CacheWriter {
 	m := Cache{c.Held, c.Departures, c.LastFounders}
 	return &CacheWriter{m, NewWriter(func(c Cache) error { return c.save(cfg) }, func(err error) {
 		log.Warn().Err(err).Msg("failed to save the rosters; after a restart the daemon must fetch them, and will show nodes that left as gone")
@@ -81,33 +83,33 @@ func (c *Cache) saveIn(dir, cluster string) error {
 // runDir returns the directory of the API socket, which a reboot empties.
 func runDir(cfg *config.Config) string { return filepath.Dir(cfg.Socket) }
 
-// placeRosters is an entry of rostersFile. It holds the rosters of one membership (control.Place).
+// placeRosters is an entry of rostersFile. It holds the rosters of one membership (rules.Place).
 type placeRosters struct {
-	Place   control.Place     `json:"place"`
-	Rosters []*control.Roster `json:"rosters"`
+	Place   rules.Place     `json:"place"`
+	Rosters []*rules.Roster `json:"rosters"`
 }
 
 // loadRosters returns the saved rosters, or none if they are unreadable. The daemon then fetches them from its peers.
-func loadRosters(dir string) (held [control.Places][]*control.Roster) {
+func loadRosters(dir string) (held [rules.Places][]*rules.Roster) {
 	b, err := Read(dir, rostersFile)
 	if err == nil {
 		held, err = parseRosters(b)
 	}
 	if err != nil {
-		return [control.Places][]*control.Roster{}
+		return [rules.Places][]*rules.Roster{}
 	}
 	return held
 }
 
-func parseRosters(b []byte) (held [control.Places][]*control.Roster, err error) {
+func parseRosters(b []byte) (held [rules.Places][]*rules.Roster, err error) {
 	var l []placeRosters
 	if err := decodeStrict(b, &l); err != nil {
 		return held, err
 	}
 	for _, p := range l {
-		if p.Place >= control.Places || held[p.Place] != nil || len(p.Rosters) > control.HeldRosters {
+		if p.Place >= rules.Places || held[p.Place] != nil || len(p.Rosters) > rules.HeldRosters {
 			return held, fmt.Errorf("invalid entry with %d rosters for place %d: want at most %d rosters, and each of the %d places only once",
-				len(p.Rosters), p.Place, control.HeldRosters, control.Places)
+				len(p.Rosters), p.Place, rules.HeldRosters, rules.Places)
 		}
 		for _, r := range p.Rosters {
 			if r == nil {
@@ -123,11 +125,11 @@ func parseRosters(b []byte) (held [control.Places][]*control.Roster, err error) 
 }
 
 // saveRosters writes the rosters. It does not sync, because they describe the registers, which a reboot clears anyway.
-func saveRosters(dir string, held *[control.Places][]*control.Roster) error {
+func saveRosters(dir string, held *[rules.Places][]*rules.Roster) error {
 	l := []placeRosters{}
 	for p, rosters := range held {
 		if len(rosters) > 0 {
-			l = append(l, placeRosters{control.Place(p), rosters})
+			l = append(l, placeRosters{rules.Place(p), rosters})
 		}
 	}
 	if err := Save(dir, rostersFile, l); err != nil {
@@ -138,8 +140,8 @@ func saveRosters(dir string, held *[control.Places][]*control.Roster) error {
 
 // departures is the content of departuresFile. Its times use the boot clock, so it is valid only within one boot.
 type departures struct {
-	Boot string              `json:"boot"`
-	Of   []control.Departure `json:"departures"`
+	Boot string               `json:"boot"`
+	Of   []protocol.Departure `json:"departures"`
 }
 
 // BootID returns the kernel's ID of the current boot. Tests replace it.
@@ -150,17 +152,17 @@ var BootID = sync.OnceValue(func() string {
 
 // loadDepartures returns the saved former members, or nil if they are unreadable or from another boot. Nodes that left
 // gracefully are then shown as gone.
-func loadDepartures(dir string) []control.Departure {
+func loadDepartures(dir string) []protocol.Departure {
 	b, err := Read(dir, departuresFile)
 	var d departures
-	if err != nil || decodeStrict(b, &d) != nil || d.Boot != BootID() || len(d.Of) > control.DeparturesMax {
+	if err != nil || decodeStrict(b, &d) != nil || d.Boot != BootID() || len(d.Of) > protocol.DeparturesMax {
 		return nil
 	}
 	return d.Of
 }
 
 // saveDepartures writes the former members.
-func saveDepartures(dir string, of []control.Departure) error {
+func saveDepartures(dir string, of []protocol.Departure) error {
 	if err := Save(dir, departuresFile, departures{BootID(), of}); err != nil {
 		return fmt.Errorf("save the group's former members: %w", err)
 	}

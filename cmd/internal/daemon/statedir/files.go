@@ -10,25 +10,25 @@ import (
 	"path/filepath"
 
 	"rollcall/cmd/internal/host/disk"
-	"rollcall/control"
+	"rollcall/control/protocol"
 )
 
 // These constants describe the files in state_dir.
 const (
-	RecordFile       = "instance"             // the founder's record in the old format; see compat.go
-	WholeRecordFile  = "record.json"          // the complete founder's record
-	ReservedFile     = "reserved.json"        // one rare field of that record; see compat.go
-	IdentityFile     = "identity.json"        // the record's identity, founders and owner; see identity.go
-	FormerRecordFile = "former-record.json"   // the record that a founder had before it joined another cluster
-	foundersFile     = "founders.json"        // the identity and the founders, on a node that is no founder
-	rostersFile      = "rosters.json"         // the rosters, which map slots to nodes
-	departuresFile   = "departures.json"      // the former members of the group, and why they left
-	ExpectedFile     = "expected.json"        // the maintenance announcements
-	LeftFile         = "left.json"            // exists if an operator asked this node to leave and stay out
-	SinceFile        = "since.json"           // the times at which nodes joined and left
-	EventsFile       = "events.jsonl"         // the event log
-	SizeMax          = 8 * control.MessageMax // the size limit of a file in bytes; a view of 63,488 nodes fits
-	Mode             = 0o600                  // the permissions of all files
+	RecordFile       = "instance"              // the founder's record in the old format; see compat.go
+	WholeRecordFile  = "record.json"           // the complete founder's record
+	ReservedFile     = "reserved.json"         // one rare field of that record; see compat.go
+	IdentityFile     = "identity.json"         // the record's identity, founders and owner; see identity.go
+	FormerRecordFile = "former-record.json"    // the record that a founder had before it joined another cluster
+	foundersFile     = "founders.json"         // the identity and the founders, on a node that is no founder
+	rostersFile      = "rosters.json"          // the rosters, which map slots to nodes
+	departuresFile   = "departures.json"       // the former members of the group, and why they left
+	ExpectedFile     = "expected.json"         // the maintenance announcements
+	LeftFile         = "left.json"             // exists if an operator asked this node to leave and stay out
+	SinceFile        = "since.json"            // the times at which nodes joined and left
+	EventsFile       = "events.jsonl"          // the event log
+	SizeMax          = 8 * protocol.MessageMax // the size limit of a file in bytes; a view of 63,488 nodes fits
+	Mode             = 0o600                   // the permissions of all files
 )
 
 // RemoveAbandoned deletes the temporary files of interrupted writes. A founder may need the space for its record.

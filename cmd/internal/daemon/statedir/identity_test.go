@@ -10,14 +10,17 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 )
 
-func recordWithIdentity() control.InstanceRecord {
+func recordWithIdentity() record.InstanceRecord {
 	r := fullRecord(4)
-	r.Founders = control.FounderList{Drawn: 1<<63 + 7, Names: []string{"cn001", "cn002"}, Next: []string{"cn003"}}
+	r.Founders = record.FounderList{Drawn: 1<<63 + 7, Names: []string{"cn001", "cn002"}, Next: []string{"cn003"}}
 	r.Founders.Version.Instance, r.Founders.Promised.Instance = 3, 4
-	r.Owner = control.Owner{Cluster: "tofu", Node: "cn001"}
+	r.Owner = record.Owner{Cluster: "tofu", Node: "cn001"}
 	r.Closed, r.ClosedAt = true, r.Epoch+2
 	return r
 }
@@ -57,12 +60,12 @@ func TestRecordOfAnotherClusterIsSetAside(t *testing.T) {
 	want, err := Read(dir, WholeRecordFile)
 	must.Do(t, err)
 	for range 2 {
-		must.Do(t, saveRecord(dir, new(control.InstanceRecord)))
+		must.Do(t, saveRecord(dir, new(record.InstanceRecord)))
 	}
 	if got, err := Read(dir, FormerRecordFile); err != nil || string(got) != string(want) {
 		t.Errorf("%s contains %s, %v; want %s", FormerRecordFile, got, err, want)
 	}
-	if got, err := LoadRecord(dir); err != nil || !cmp.Equal(got, control.InstanceRecord{}) {
+	if got, err := LoadRecord(dir); err != nil || !cmp.Equal(got, record.InstanceRecord{}) {
 		t.Errorf("the next daemon finds %+v, %v", got, err)
 	}
 }
@@ -93,7 +96,7 @@ func TestOnlyFoundersLoadARecord(t *testing.T) {
 			must.Do(t, os.WriteFile(filepath.Join(dir, WholeRecordFile), []byte("{"), Mode))
 		}
 		cfg := &config.Config{Cluster: c.cluster, Node: c.node, Founders: []string{c.named}, StateDir: dir, Socket: filepath.Join(t.TempDir(), "s")}
-		host := control.HostConfig{Config: control.Config{Cluster: c.cluster, Self: control.Peer{Name: c.node}, Founders: cfg.Founders}}
+		host := protocol.HostConfig{Config: protocol.Config{Cluster: c.cluster, Self: rules.Peer{Name: c.node}, Founders: cfg.Founders}}
 		isFounder, err := Recall(cfg, &host)
 		got, keepsRecord := control.Recall(&host.Config)
 		if err != nil || isFounder != c.isFounder || keepsRecord != c.isFounder || (got.Instance != 0) != c.hasRecord {

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"rollcall/cmd/internal/host/disk"
-	"rollcall/control"
+	"rollcall/control/record"
 )
 
 // The record consists of several files, which an operator can remove, restore or clone separately. It counts as an
@@ -49,7 +49,7 @@ func storedHardware(dir string) string {
 
 // isClone reports whether the record in dir belongs to a founder with another name and other hardware. A renamed host
 // changes only the first, and a repaired one only the second.
-func isClone(dir string, owner control.Owner, node string) bool {
+func isClone(dir string, owner record.Owner, node string) bool {
 	stored := storedHardware(dir)
 	return owner.Node != node && stored != "" && hardwareID() != "" && stored != hardwareID()
 }

@@ -15,19 +15,21 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/record"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 	"rollcall/view"
 )
 
 // fullRecord returns a record that uses the fields of both formats.
-func fullRecord(instance uint32) control.InstanceRecord {
-	a, b := control.Voter{Name: "cn001", RPC: "10.0.0.1:7746"}, control.Voter{Name: "cn002", RPC: "10.0.0.2:7746"}
-	return control.InstanceRecord{
-		Instance: instance, Generation: 2, Epoch: 9, Voters: []control.Voter{a}, Anchor: []control.Voter{a, b}, Joiners: []control.Voter{b},
-		Votes: []control.FoundVote{
-			{Instance: instance, Generation: 3, Proposer: "cn001", Voters: []control.Voter{a}},
-			{Instance: instance + 1, Generation: 1, Proposer: "cn002", Voters: []control.Voter{b}},
+func fullRecord(instance uint32) record.InstanceRecord {
+	a, b := record.Voter{Name: "cn001", RPC: "10.0.0.1:7746"}, record.Voter{Name: "cn002", RPC: "10.0.0.2:7746"}
+	return record.InstanceRecord{
+		Instance: instance, Generation: 2, Epoch: 9, Voters: []record.Voter{a}, Anchor: []record.Voter{a, b}, Joiners: []record.Voter{b},
+		Votes: []record.FoundVote{
+			{Instance: instance, Generation: 3, Proposer: "cn001", Voters: []record.Voter{a}},
+			{Instance: instance + 1, Generation: 1, Proposer: "cn002", Voters: []record.Voter{b}},
 		},
 		Tried: instance + 1, TriedGeneration: 1,
 	}
@@ -35,15 +37,15 @@ func fullRecord(instance uint32) control.InstanceRecord {
 
 // oldRecord is the record type of releases 0.1 and 0.2.
 type oldRecord struct {
-	Instance uint32          `json:"instance"`
-	Epoch    uint64          `json:"epoch"`
-	Voters   []control.Voter `json:"voters"`
-	Joiners  []control.Voter `json:"joiners,omitempty"`
-	Closed   bool            `json:"closed"`
+	Instance uint32         `json:"instance"`
+	Epoch    uint64         `json:"epoch"`
+	Voters   []record.Voter `json:"voters"`
+	Joiners  []record.Voter `json:"joiners,omitempty"`
+	Closed   bool           `json:"closed"`
 	Votes    []struct {
-		Instance uint32          `json:"instance"`
-		Proposer string          `json:"proposer"`
-		Voters   []control.Voter `json:"voters"`
+		Instance uint32         `json:"instance"`
+		Proposer string         `json:"proposer"`
+		Voters   []record.Voter `json:"voters"`
 	} `json:"votes,omitempty"`
 	Tried   uint32 `json:"tried,omitempty"`
 	Virtual []byte `json:"virtual,omitempty"`
@@ -65,7 +67,7 @@ func TestRecordSurvivesDowngrade(t *testing.T) {
 		t.Errorf("an older release reads %+v", first)
 	}
 
-	write := func(text string) control.InstanceRecord {
+	write := func(text string) record.InstanceRecord {
 		must.Do(t, os.WriteFile(filepath.Join(dir, RecordFile), []byte(text), 0o600))
 		r, err := LoadRecord(dir)
 		must.Do(t, err)
@@ -136,25 +138,25 @@ func testDamagedRecord(t *testing.T, dir, file string) {
 
 func TestSaveRecordReplaces(t *testing.T) {
 	dir := t.TempDir()
-	must.Do(t, saveRecord(dir, &control.InstanceRecord{Instance: 4}))
-	must.Do(t, saveRecord(dir, &control.InstanceRecord{Instance: 5}))
+	must.Do(t, saveRecord(dir, &record.InstanceRecord{Instance: 4}))
+	must.Do(t, saveRecord(dir, &record.InstanceRecord{Instance: 5}))
 	if r, err := LoadRecord(dir); err != nil || r.Instance != 5 {
 		t.Errorf("got %+v, %v", r, err)
 	}
-	if err := saveRecord(filepath.Join(dir, "none"), &control.InstanceRecord{}); err == nil {
+	if err := saveRecord(filepath.Join(dir, "none"), &record.InstanceRecord{}); err == nil {
 		t.Error("saving into a missing directory succeeded")
 	}
 }
 
 func TestRostersAreKept(t *testing.T) {
 	dir := t.TempDir()
-	none := [control.Places][]*control.Roster{}
+	none := [rules.Places][]*rules.Roster{}
 	if diff := cmp.Diff(none, loadRosters(dir)); diff != "" {
 		t.Error("loaded a roster from an empty directory")
 	}
-	want := &control.Roster{Seats: []control.Entry{{Slot: 3, Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}
+	want := &rules.Roster{Seats: []rules.Entry{{Slot: 3, Peer: rules.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}
 	held := none
-	held[0], held[3] = []*control.Roster{want, {}}, []*control.Roster{want}
+	held[0], held[3] = []*rules.Roster{want, {}}, []*rules.Roster{want}
 	must.Do(t, saveRosters(dir, &held))
 	if got := loadRosters(dir); len(got[0]) != 2 || len(got[3]) != 1 || got[3][0].Version() != want.Version() {
 		t.Errorf("got %+v", got)
@@ -173,8 +175,8 @@ func TestRostersAreKept(t *testing.T) {
 // Departures survive a restart of the daemon, but not a reboot, which resets their clock.
 func TestDeparturesAreKept(t *testing.T) {
 	dir := t.TempDir()
-	want := []control.Departure{
-		{Name: "cn001", State: view.Left}, {Name: "cn002", State: view.Quarantined, Removed: []control.Time{5, 6}, Held: 9, Times: 1},
+	want := []protocol.Departure{
+		{Name: "cn001", State: view.Left}, {Name: "cn002", State: view.Quarantined, Removed: []rules.Time{5, 6}, Held: 9, Times: 1},
 	}
 	must.Do(t, saveDepartures(dir, want))
 	if diff := cmp.Diff(want, loadDepartures(dir)); diff != "" {
@@ -199,8 +201,8 @@ func FuzzState(f *testing.F) {
 	f.Add([]byte(
 		`[{"place":3,"rosters":[{"seats":[{"slot":1,"name":"a","incarnation":1,"rpc":"b:1","rails":[{"udp":"10.0.0.1:1","mac":[1,2,3,4,5,6]}]}]}]}]`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var r control.InstanceRecord
-		if err := parseRecord(b, &r, r.Validate); err == nil && len(r.Voters) > control.FoundersMax {
+		var r record.InstanceRecord
+		if err := parseRecord(b, &r, r.Validate); err == nil && len(r.Voters) > record.FoundersMax {
 			t.Errorf("accepted a record with %d voters", len(r.Voters))
 		}
 		if held, err := parseRosters(b); err == nil {
@@ -219,11 +221,11 @@ func FuzzState(f *testing.F) {
 func TestClearDiscardsSavedCache(t *testing.T) {
 	cfg := &config.Config{StateDir: t.TempDir(), Socket: filepath.Join(t.TempDir(), "rollcall.sock")}
 	saved := Cache{}
-	saved.Held[0] = []*control.Roster{{Seats: []control.Entry{{Slot: 3, Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}}
+	saved.Held[0] = []*rules.Roster{{Seats: []rules.Entry{{Slot: 3, Peer: rules.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}}
 	if err := saved.save(cfg); err != nil || LoadCache(cfg).Held[0] == nil {
 		t.Fatalf("kept %+v, %v", LoadCache(cfg), err)
 	}
-	p := NewCacheWriter(cfg, zerolog.Nop(), &control.HostConfig{Held: saved.Held})
+	p := NewCacheWriter(cfg, zerolog.Nop(), &protocol.HostConfig{Held: saved.Held})
 	p.Clear()
 	p.Close()
 	p.Run()
@@ -238,9 +240,9 @@ func TestCacheFallsBackToRunDirectory(t *testing.T) {
 	cfg := &config.Config{Socket: filepath.Join(t.TempDir(), "rollcall.sock")}
 	for i, dir := range []string{there, filepath.Join(there, "gone"), there} {
 		cfg.StateDir = dir
-		current := Cache{Departures: []control.Departure{{Name: "cn002", Times: i}}}
-		current.Held[0] = []*control.Roster{{Seats: []control.Entry{{
-			Slot: uint16(i), Peer: control.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"},
+		current := Cache{Departures: []protocol.Departure{{Name: "cn002", Times: i}}}
+		current.Held[0] = []*rules.Roster{{Seats: []rules.Entry{{
+			Slot: uint16(i), Peer: rules.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"},
 		}}}}
 		must.Do(t, current.save(cfg))
 		next := LoadCache(cfg)
@@ -282,9 +284,9 @@ func TestAbandonedFilesAreRemoved(t *testing.T) {
 // older releases read.
 func TestReservedGenerationsSurviveInTheirOwnFile(t *testing.T) {
 	dir := t.TempDir()
-	reserving := control.InstanceRecord{Instance: 1, Generation: 1}
+	reserving := record.InstanceRecord{Instance: 1, Generation: 1}
 	reserving.Reserved.Instance, reserving.Reserved.Generation = 1, 3
-	for _, r := range []control.InstanceRecord{reserving, {Instance: 1, Generation: 4}, {Instance: 2, Generation: 1}} {
+	for _, r := range []record.InstanceRecord{reserving, {Instance: 1, Generation: 4}, {Instance: 2, Generation: 1}} {
 		if err := saveRecord(dir, &r); err != nil {
 			t.Fatal(err)
 		}
@@ -329,7 +331,7 @@ func TestWriterRetriesAndFlushes(t *testing.T) {
 func TestDeparturesAreWrittenOnlyIfChanged(t *testing.T) {
 	dir := t.TempDir()
 	save := func(times int) os.FileInfo {
-		must.Do(t, saveDepartures(dir, []control.Departure{{Name: "cn002", Times: times}}))
+		must.Do(t, saveDepartures(dir, []protocol.Departure{{Name: "cn002", Times: times}}))
 		info, err := os.Stat(filepath.Join(dir, departuresFile))
 		must.Do(t, err)
 		return info

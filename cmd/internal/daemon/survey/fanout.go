@@ -13,7 +13,7 @@ import (
 
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // MaxParallel is the maximum number of daemons that one node queries at the same time.
@@ -34,8 +34,8 @@ var errNoGroup = errors.New("this node is not in a group yet; run `rollcall stat
 
 // Route is the next step of a query along the hierarchy.
 type Route struct {
-	Daemons []control.Entry // Daemons are the daemons to ask, and may include this node.
-	Part    rpc.Scope       // Part is the scope that each of them must answer for.
+	Daemons []rules.Entry // Daemons are the daemons to ask, and may include this node.
+	Part    rpc.Scope     // Part is the scope that each of them must answer for.
 }
 
 // Route returns the next step of a query about this node's group or the whole cluster:
@@ -43,7 +43,7 @@ type Route struct {
 //   - A query about one group goes to those of its nodes that inGroup selects.
 //   - At the top level, a query about several groups goes to each group leader.
 //   - Any other node passes that query to its own group leader, with ScopeCluster.
-func (s *Survey) Route(of rpc.Scope, inGroup func(*snapshot.Host) []control.Entry) (Route, error) {
+func (s *Survey) Route(of rpc.Scope, inGroup func(*snapshot.Host) []rules.Entry) (Route, error) {
 	host := s.Host()
 	if host == nil || host.Status.Group.Roster == nil {
 		return Route{}, errNoGroup
@@ -52,24 +52,24 @@ func (s *Survey) Route(of rpc.Scope, inGroup func(*snapshot.Host) []control.Entr
 		return Route{inGroup(host), rpc.ScopeNode}, nil
 	}
 	if at := host.UpperStatus(); at != nil {
-		isVoter := func(e control.Entry) bool { return e.Slot >= control.FirstSeat }
+		isVoter := func(e rules.Entry) bool { return e.Slot >= rules.FirstSeat }
 		return Route{slices.DeleteFunc(snapshot.EntriesIn(at.Roster, at.Members), isVoter), rpc.ScopeGroup}, nil
 	}
 	leader := host.Status.Group.Roster.Named(host.Status.Group.Leader)
 	if leader == nil || leader.Name == s.Config.Node {
 		return Route{}, errors.New("the leader of this group has not joined the top level yet")
 	}
-	return Route{[]control.Entry{*leader}, rpc.ScopeCluster}, nil
+	return Route{[]rules.Entry{*leader}, rpc.ScopeCluster}, nil
 }
 
 // Gather calls ask for each daemon of a route. If a group leader does not answer, Gather tries other members of its
 // group. It passes each answer to take, or nil if there is none, and never runs two calls of take concurrently.
 func Gather[D any](ctx context.Context, s *Survey, route Route, timeout Timeout,
-	ask func(context.Context, control.Peer) (*D, error), take func(control.Entry, *D),
+	ask func(context.Context, rules.Peer) (*D, error), take func(rules.Entry, *D),
 ) {
 	ctx, cancel := context.WithTimeout(ctx, timeout.All)
 	defer cancel()
-	QueryAll(route.Daemons, func(daemon control.Entry) *D {
+	QueryAll(route.Daemons, func(daemon rules.Entry) *D {
 		ctx, cancel := context.WithTimeout(ctx, timeout.One)
 		defer cancel()
 		answer, _ := FirstAnswer(ctx, s.delegates(daemon, route.Part), ask)
@@ -78,7 +78,7 @@ func Gather[D any](ctx context.Context, s *Survey, route Route, timeout Timeout,
 }
 
 // FirstAnswer queries the daemons in order, and returns the first successful answer.
-func FirstAnswer[D any](ctx context.Context, daemons []control.Peer, ask func(context.Context, control.Peer) (*D, error)) (*D, error) {
+func FirstAnswer[D any](ctx context.Context, daemons []rules.Peer, ask func(context.Context, rules.Peer) (*D, error)) (*D, error) {
 	if len(daemons) == 0 {
 		return nil, errors.New("this node knows no daemon to query")
 	}
@@ -95,7 +95,7 @@ func FirstAnswer[D any](ctx context.Context, daemons []control.Peer, ask func(co
 
 // QueryAll runs ask for all members, up to MaxParallel at a time. It passes each result to take, and never runs two
 // calls of take concurrently.
-func QueryAll[D any](members []control.Entry, ask func(control.Entry) D, take func(control.Entry, D)) {
+func QueryAll[D any](members []rules.Entry, ask func(rules.Entry) D, take func(rules.Entry, D)) {
 	var mu sync.Mutex
 	var asked errgroup.Group
 	asked.SetLimit(MaxParallel)
@@ -117,8 +117,8 @@ const fallbackMembersMax = 3
 // delegates returns the daemons that can answer for a member's scope, starting with the member itself. For a group
 // leader it adds other members of that group: first the top-level voters, whose addresses are known, and then up to
 // fallbackMembersMax others by host name.
-func (s *Survey) delegates(member control.Entry, part rpc.Scope) []control.Peer {
-	daemons := []control.Peer{member.Peer}
+func (s *Survey) delegates(member rules.Entry, part rpc.Scope) []rules.Peer {
+	daemons := []rules.Peer{member.Peer}
 	if part != rpc.ScopeGroup {
 		return daemons
 	}
@@ -126,18 +126,18 @@ func (s *Survey) delegates(member control.Entry, part rpc.Scope) []control.Peer 
 	if in == nil || at == nil || in.Cluster.Group(member.Slot) == nil {
 		return daemons
 	}
-	seated := map[string]control.Peer{}
+	seated := map[string]rules.Peer{}
 	for _, seat := range snapshot.EntriesIn(at.Roster, at.Members) {
 		seated[seat.Name] = seat.Peer
 	}
-	var byName []control.Peer
+	var byName []rules.Peer
 	for _, m := range in.Cluster.Group(member.Slot).Members {
 		switch peer, ok := seated[m.Name]; {
 		case m.Name == member.Name:
 		case ok:
 			daemons = append(daemons, peer)
 		case len(byName) < fallbackMembersMax:
-			byName = append(byName, control.Peer{Name: m.Name, RPC: net.JoinHostPort(m.Name, strconv.Itoa(int(s.Config.RPC.Port())))})
+			byName = append(byName, rules.Peer{Name: m.Name, RPC: net.JoinHostPort(m.Name, strconv.Itoa(int(s.Config.RPC.Port())))})
 		}
 	}
 	return append(daemons, byName...)

@@ -6,20 +6,20 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // DaemonsOf returns the daemons that can answer for a group, starting with its leader. The list may include this node.
 // It is empty if this node does not know the leader, and must therefore ask through Upstream.
-func (s *Survey) DaemonsOf(group uint16) (daemons []control.Peer) {
-	if group == s.Config.OwnGroup().ID && s.Register().State == control.RegisterMember {
+func (s *Survey) DaemonsOf(group uint16) (daemons []rules.Peer) {
+	if group == s.Config.OwnGroup().ID && s.Register().State == rules.RegisterMember {
 		if leader := s.RosterEntry(s.GroupStatus().Leader); leader != nil && leader.Name != s.Config.Node {
 			daemons = append(daemons, leader.Peer)
 		}
-		return append(daemons, control.Peer{Name: s.Config.Node})
+		return append(daemons, rules.Peer{Name: s.Config.Node})
 	}
 	upper := s.Host().UpperStatus()
-	if upper == nil || group >= control.FirstSeat || !upper.Members.Has(group) {
+	if upper == nil || group >= rules.FirstSeat || !upper.Members.Has(group) {
 		return nil
 	}
 	if leader := upper.Roster.At(group); leader != nil {
@@ -33,8 +33,8 @@ const attemptsInTime = 4
 
 // FastestAnswer is like FirstAnswer, but does not let a silent daemon use up the time. It also asks the next daemon
 // whenever a part of that time has passed. If all fail, it returns the first error.
-func FastestAnswer[D any](ctx context.Context, daemons []control.Peer, timeout time.Duration,
-	ask func(context.Context, control.Peer) (*D, error),
+func FastestAnswer[D any](ctx context.Context, daemons []rules.Peer, timeout time.Duration,
+	ask func(context.Context, rules.Peer) (*D, error),
 ) (*D, error) {
 	if len(daemons) == 0 {
 		return nil, errors.New("this node knows no daemon to query")
@@ -49,7 +49,7 @@ func FastestAnswer[D any](ctx context.Context, daemons []control.Peer, timeout t
 	var errs []error
 	for asked := 0; len(errs) < len(daemons); asked++ {
 		if asked < len(daemons) {
-			go func(daemon control.Peer) {
+			go func(daemon rules.Peer) {
 				answer, err := ask(ctx, daemon)
 				results <- result{answer, err}
 			}(daemons[asked])

@@ -15,7 +15,7 @@ import (
 
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -49,7 +49,7 @@ func (s *Survey) Broadcast(ctx context.Context, call request) (publish.VerifyDoc
 	if len(s.Config.Groups) > 1 && host.UpperStatus() == nil {
 		ctx, cancel := context.WithTimeout(ctx, Timeouts[rpc.ScopeCluster].One)
 		defer cancel()
-		d, err = FirstAnswer(ctx, s.Upstream(), func(ctx context.Context, daemon control.Peer) (*publish.VerifyDocument, error) {
+		d, err = FirstAnswer(ctx, s.Upstream(), func(ctx context.Context, daemon rules.Peer) (*publish.VerifyDocument, error) {
 			return s.queryScope(ctx, daemon, rpc.ScopeCluster, call)
 		})
 	} else {
@@ -77,13 +77,13 @@ func (s *Survey) FanOut(ctx context.Context, of rpc.Scope, call request) (*publi
 	if err != nil {
 		return nil, err
 	}
-	ask := func(ctx context.Context, daemon control.Peer) (*publish.VerifyDocument, error) {
+	ask := func(ctx context.Context, daemon rules.Peer) (*publish.VerifyDocument, error) {
 		return s.queryScope(ctx, daemon, route.Part, call)
 	}
 	if route.Part == rpc.ScopeCluster { // The group leader's answer is complete, and its error is this query's error.
 		return ask(ctx, route.Daemons[0].Peer)
 	}
-	Gather(ctx, s, route, Timeouts[route.Part], ask, func(member control.Entry, got *publish.VerifyDocument) {
+	Gather(ctx, s, route, Timeouts[route.Part], ask, func(member rules.Entry, got *publish.VerifyDocument) {
 		if got == nil {
 			got = &publish.VerifyDocument{Silent: s.namesOf(member, route.Part)}
 		}
@@ -92,12 +92,12 @@ func (s *Survey) FanOut(ctx context.Context, of rpc.Scope, call request) (*publi
 	return Finalize(d), nil
 }
 
-func committedMembers(host *snapshot.Host) []control.Entry {
+func committedMembers(host *snapshot.Host) []rules.Entry {
 	return snapshot.EntriesIn(host.Status.Group.Roster, host.Register.Committed.Members)
 }
 
 // namesOf returns the nodes to report as silent if peer does not answer for its scope.
-func (s *Survey) namesOf(peer control.Entry, part rpc.Scope) []string {
+func (s *Survey) namesOf(peer rules.Entry, part rpc.Scope) []string {
 	in := s.Installed()
 	if part == rpc.ScopeNode || in == nil {
 		return []string{peer.Name}
@@ -195,7 +195,7 @@ func (s *Survey) Structure(ctx context.Context) publish.Structure {
 	if len(s.Config.Groups) > 1 {
 		remote, err := s.LocalStructure()
 		if err != nil {
-			remote, err = FirstAnswer(ctx, s.Upstream(), func(ctx context.Context, p control.Peer) (*publish.Structure, error) {
+			remote, err = FirstAnswer(ctx, s.Upstream(), func(ctx context.Context, p rules.Peer) (*publish.Structure, error) {
 				ctx, cancel := context.WithTimeout(ctx, Timeouts[rpc.ScopeNode].One)
 				defer cancel()
 				return s.QueryStructure(ctx, p.RPC)
@@ -225,10 +225,10 @@ func (s *Survey) LocalStructure() (*publish.Structure, error) {
 	structure := &publish.Structure{Root: at.Leader, Leaders: map[uint16]string{}}
 	for _, seat := range at.Roster.Seats {
 		switch {
-		case !at.Members.Has(seat.Slot) && seat.Slot < control.FirstSeat && !in.MayReturn(seat.Slot, snapshot.ReformTime(&host.Register)):
+		case !at.Members.Has(seat.Slot) && seat.Slot < rules.FirstSeat && !in.MayReturn(seat.Slot, snapshot.ReformTime(&host.Register)):
 			structure.Lost = append(structure.Lost, seat.Slot)
 		case !at.Members.Has(seat.Slot):
-		case seat.Slot < control.FirstSeat:
+		case seat.Slot < rules.FirstSeat:
 			structure.Leaders[seat.Slot] = seat.Name
 		default:
 			structure.Seats = append(structure.Seats, seat.Name)
@@ -239,13 +239,13 @@ func (s *Survey) LocalStructure() (*publish.Structure, error) {
 
 // Upstream returns the daemons that may know more about the cluster than this node: first its group leader, then the
 // configured contacts. The contacts have no names.
-func (s *Survey) Upstream() (daemons []control.Peer) {
+func (s *Survey) Upstream() (daemons []rules.Peer) {
 	if leader := s.RosterEntry(s.GroupStatus().Leader); leader != nil && leader.Name != s.Config.Node {
 		daemons = append(daemons, leader.Peer)
 	}
 	for _, at := range s.Config.Contacts {
 		if !s.Config.IsOwnContact(at) {
-			daemons = append(daemons, control.Peer{RPC: at})
+			daemons = append(daemons, rules.Peer{RPC: at})
 		}
 	}
 	return daemons
@@ -253,7 +253,7 @@ func (s *Survey) Upstream() (daemons []control.Peer) {
 
 // queryScope sends the request for a scope to one daemon. If the daemon must gather answers from other nodes, which can
 // take seconds, queryScope first checks that it is reachable.
-func (s *Survey) queryScope(ctx context.Context, daemon control.Peer, part rpc.Scope, call request) (*publish.VerifyDocument, error) {
+func (s *Survey) queryScope(ctx context.Context, daemon rules.Peer, part rpc.Scope, call request) (*publish.VerifyDocument, error) {
 	if daemon.Name == s.Config.Node {
 		return s.FanOut(ctx, part, call)
 	}
@@ -266,7 +266,7 @@ func (s *Survey) queryScope(ctx context.Context, daemon control.Peer, part rpc.S
 }
 
 // checkPeer returns an error if the daemon is unreachable or is not the expected node.
-func (s *Survey) checkPeer(ctx context.Context, daemon control.Peer) error {
+func (s *Survey) checkPeer(ctx context.Context, daemon rules.Peer) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeouts[rpc.ScopeNode].One)
 	defer cancel()
 	d, err := s.QueryViews(ctx, daemon.RPC, rpc.ScopeNode)
@@ -283,9 +283,9 @@ func (s *Survey) checkPeer(ctx context.Context, daemon control.Peer) error {
 }
 
 // DaemonOf returns the RPC address of a node. For a node in another group, the address is built from the node's name.
-func (s *Survey) DaemonOf(name string) control.Peer {
+func (s *Survey) DaemonOf(name string) rules.Peer {
 	if seat := s.RosterEntry(name); seat != nil {
 		return seat.Peer
 	}
-	return control.Peer{Name: name, RPC: net.JoinHostPort(name, strconv.Itoa(int(s.Config.RPC.Port())))}
+	return rules.Peer{Name: name, RPC: net.JoinHostPort(name, strconv.Itoa(int(s.Config.RPC.Port())))}
 }

@@ -23,7 +23,7 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // Period is the time between two windows.
@@ -81,12 +81,12 @@ func (c *Clock) Align(pause time.Duration) time.Duration {
 //
 // After the first, a correction is at most a tenth of an interval. A single early or late heartbeat therefore cannot
 // make a clock slip by a whole interval. Follow does nothing if c is nil.
-func (c *Clock) Follow(r *control.Register, now control.Time) {
+func (c *Clock) Follow(r *rules.Register, now rules.Time) {
 	interval, beat := r.Interval(), r.UpperUntil
 	if c == nil || interval == 0 || !r.Valid(now) {
 		return
 	}
-	if beat == control.MaxTime { // The cluster has one group.
+	if beat == rules.MaxTime { // The cluster has one group.
 		beat = r.BeatAt
 	}
 	c.mu.Lock()

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 const ms = time.Millisecond
@@ -42,11 +42,11 @@ func TestClockFollowsHeartbeatsOfRoot(t *testing.T) {
 			clock.set(interval/2 + 30*ms)
 			for tick := range 360 {
 				time.Sleep(clock.Align(2 * Period))
-				now, beat := control.Time(time.Since(began)), control.Time(time.Since(began).Truncate(gap))
+				now, beat := rules.Time(time.Since(began)), rules.Time(time.Since(began).Truncate(gap))
 				if tick%50 == 20 {
 					beat = beat.Add(45 * ms)
 				}
-				r := control.Register{State: control.RegisterMember, IntervalUS: 100_000, BeatAt: beat, UpperUntil: control.MaxTime}
+				r := rules.Register{State: rules.RegisterMember, IntervalUS: 100_000, BeatAt: beat, UpperUntil: rules.MaxTime}
 				if r.LeaseUntil = now.Add(interval); hasGroups {
 					r.BeatAt, r.UpperUntil = now, beat.Add(3*interval)
 				}

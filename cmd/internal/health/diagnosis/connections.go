@@ -6,7 +6,7 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/health/degraded"
 	"rollcall/cmd/internal/host/quiet"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -40,7 +40,7 @@ func (s *Service) connect(ctx context.Context, peers []view.Identity) {
 // its last snapshot.
 func staleSlots(state *snapshot.State) (slots []uint16) {
 	states, register := &state.GroupStatus().States, state.Register()
-	for slot := range uint16(control.Slots) {
+	for slot := range uint16(rules.Slots) {
 		if states[slot] == view.Stale || states[slot] == view.Frozen || register.Stale.Has(slot) {
 			slots = append(slots, slot)
 		}

@@ -7,13 +7,13 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/health/degraded"
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 const (
 	// lettersMax is the number of messages that may wait to be sent. It has room for two verdicts from a root that also
 	// leads a group.
-	lettersMax = 4 * control.Slots
+	lettersMax = 4 * rules.Slots
 	// sendersMax is the number of messages that are sent at the same time.
 	sendersMax = 32
 )
@@ -28,7 +28,7 @@ type letter struct {
 // goroutine while it is idle.
 type courier struct {
 	transport Transport
-	find      func(ctx context.Context, name string) (*control.Peer, error)
+	find      func(ctx context.Context, name string) (*rules.Peer, error)
 	log       zerolog.Logger
 
 	mu      sync.Mutex

@@ -18,8 +18,8 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/health/degraded"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/tests/must"
 	"rollcall/view"
 )
@@ -31,8 +31,8 @@ func member(name string) view.Identity {
 	return view.Identity{Name: name, Group: uint16(name[0] - 'a'), Slot: uint16(name[1] - '0'), Incarnation: 1}
 }
 
-func peer(name string) control.Peer {
-	return control.Peer{Name: name, Incarnation: 1, RPC: name + ":1", Rails: make([]control.Endpoint, 1)}
+func peer(name string) rules.Peer {
+	return rules.Peer{Name: name, Incarnation: 1, RPC: name + ":1", Rails: make([]rules.Endpoint, 1)}
 }
 
 // install installs a view that lacks the given nodes.
@@ -53,22 +53,22 @@ func install(state *snapshot.State, without ...string) {
 
 // newState returns the state of a node of group a.
 func newState(self string) *snapshot.State {
-	register := control.Register{State: control.RegisterMember, Keys: control.KeyIDs{testKey}, LeaseUntil: 1 << 62, UpperUntil: 1 << 62}
+	register := rules.Register{State: rules.RegisterMember, Keys: rules.KeyIDs{testKey}, LeaseUntil: 1 << 62, UpperUntil: 1 << 62}
 	state := &snapshot.State{
 		Config:   &config.Config{Node: self, GracePeriod: 10 * time.Second, Groups: []config.Group{{Nodes: []string{"a0", "a1", "a2"}}}},
-		Register: func() control.Register { return register },
-		Now:      func() control.Time { return 0 },
+		Register: func() rules.Register { return register },
+		Now:      func() rules.Time { return 0 },
 	}
 	host := &snapshot.Host{Register: register}
-	own, upper := &host.Status.Group, host.Status.At(control.LeaderAt(1))
-	own.Leader, own.Slot, own.Roster = "a0", member(self).Slot, &control.Roster{}
+	own, upper := &host.Status.Group, host.Status.At(rules.LeaderAt(1))
+	own.Leader, own.Slot, own.Roster = "a0", member(self).Slot, &rules.Roster{}
 	for slot := range uint16(3) {
-		own.Roster.Seats = append(own.Roster.Seats, control.Entry{Slot: slot, Peer: peer(fmt.Sprint("a", slot))})
+		own.Roster.Seats = append(own.Roster.Seats, rules.Entry{Slot: slot, Peer: peer(fmt.Sprint("a", slot))})
 		own.Members.Set(slot)
 	}
 	if self == "a0" {
 		upper.Members = own.Members
-		upper.Roster = &control.Roster{Seats: []control.Entry{{Peer: peer("a0")}, {Slot: 1, Peer: peer("b0")}, {Slot: 2, Peer: peer("c0")}}}
+		upper.Roster = &rules.Roster{Seats: []rules.Entry{{Peer: peer("a0")}, {Slot: 1, Peer: peer("b0")}, {Slot: 2, Peer: peer("c0")}}}
 	}
 	state.SetHost(host)
 	install(state)
@@ -84,7 +84,7 @@ type fakeLeaders struct {
 	last      TargetQuery
 }
 
-func (f *fakeLeaders) query(_ context.Context, q TargetQuery) (peers []control.Peer, _ error) {
+func (f *fakeLeaders) query(_ context.Context, q TargetQuery) (peers []rules.Peer, _ error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.queries, f.last = f.queries+1, q
@@ -139,10 +139,10 @@ func TestQueryAboutNewPeerOmitsAnsweringPeers(t *testing.T) {
 		ping(d, "b0", true, time.Minute)
 		ping(d, "b1", true, time.Minute)
 		ping(d, "b1", false, time.Second)
-		if ping(d, "b2", true, time.Minute); leaders.last.Slots != control.Of(1, 2) {
+		if ping(d, "b2", true, time.Minute); leaders.last.Slots != rules.Of(1, 2) {
 			t.Errorf("the query about the new peer covered the slots %v, want only those of the silent and the new peer", leaders.last.Slots)
 		}
-		if ping(d, "b1", false, time.Minute); leaders.last.Slots != control.Of(0, 1, 2) {
+		if ping(d, "b1", false, time.Minute); leaders.last.Slots != rules.Of(0, 1, 2) {
 			t.Errorf("the query about the silent peer covered the slots %v, want all, because the group may be downgraded", leaders.last.Slots)
 		}
 	})
@@ -156,7 +156,7 @@ func TestQueriesDoNotGrowWithTheCluster(t *testing.T) {
 			state, cluster := newLargeCluster(40, 250)
 			machine, now := degraded.New(degraded.Config{Self: "a1", Rails: 1}), time.Now()
 			var queries atomic.Int32
-			d := newDirectory(state, func(_ context.Context, q TargetQuery) (peers []control.Peer, _ error) {
+			d := newDirectory(state, func(_ context.Context, q TargetQuery) (peers []rules.Peer, _ error) {
 				queries.Add(1)
 				for _, id := range cluster.Groups[q.Group].Members {
 					if answering && q.Slots.Has(id.Slot) {
@@ -351,14 +351,14 @@ func (f *fakeTransport) note(to string) error {
 	return nil
 }
 
-func (f *fakeTransport) AddPeer(*control.Peer) {}
+func (f *fakeTransport) AddPeer(*rules.Peer) {}
 
 func (f *fakeTransport) PostDegraded(_ context.Context, to string, _ []byte) error {
 	<-f.release
 	return f.note(to)
 }
 
-func (f *fakeTransport) QueryTargets(_ context.Context, to string, _ TargetQuery) ([]control.Peer, error) {
+func (f *fakeTransport) QueryTargets(_ context.Context, to string, _ TargetQuery) ([]rules.Peer, error) {
 	return nil, f.note(to)
 }
 
@@ -387,17 +387,17 @@ func TestQueriesFollowTheHierarchy(t *testing.T) {
 func TestLeaderListsOnlyMembersThatAnswer(t *testing.T) {
 	for name, change := range map[string]func(*snapshot.Host){
 		"release":     func(h *snapshot.Host) { h.Members[1].AnswersPings = false },
-		"another key": func(h *snapshot.Host) { h.Members[1].Keys = control.KeyIDs{testKey + 1} },
+		"another key": func(h *snapshot.Host) { h.Members[1].Keys = rules.KeyIDs{testKey + 1} },
 		"paused VM":   func(h *snapshot.Host) { h.Status.Group.States[2] = view.Frozen },
 	} {
 		state := newState("a0")
-		state.Now = func() control.Time { return control.Time(time.Minute) }
+		state.Now = func() rules.Time { return rules.Time(time.Minute) }
 		for slot := range uint16(2) {
-			state.Host().Members = append(state.Host().Members, snapshot.Member{Slot: slot + 1, AnswersPings: true, Keys: control.KeyIDs{0, testKey}})
+			state.Host().Members = append(state.Host().Members, snapshot.Member{Slot: slot + 1, AnswersPings: true, Keys: rules.KeyIDs{0, testKey}})
 		}
 		refresh := func(context.Context) error { change(state.Host()); return nil }
 		s := &Service{refreshing: make(chan struct{}, 1), Options: Options{State: state, Refresh: refresh}}
-		peers, err := s.Targets(t.Context(), TargetQuery{Slots: control.Of(0, 1, 2), Key: testKey})
+		peers, err := s.Targets(t.Context(), TargetQuery{Slots: rules.Of(0, 1, 2), Key: testKey})
 		must.Do(t, err)
 		if len(peers) != 2 || peers[0].Name != "a0" || peers[1].Name != "a1" {
 			t.Errorf("%s: got %v, want a0 and a1", name, peers)
@@ -409,7 +409,7 @@ func TestLeaderListsOnlyMembersThatAnswer(t *testing.T) {
 func TestQueriesShareOneRefresh(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state := newState("a0")
-		state.Now = func() control.Time { return control.Time(time.Minute) }
+		state.Now = func() rules.Time { return rules.Time(time.Minute) }
 		var refreshes atomic.Int32
 		s := &Service{refreshing: make(chan struct{}, 1), Options: Options{State: state, Refresh: func(context.Context) error {
 			refreshes.Add(1)
@@ -420,7 +420,7 @@ func TestQueriesShareOneRefresh(t *testing.T) {
 			return nil
 		}}}
 		var queries sync.WaitGroup
-		for range control.Slots {
+		for range rules.Slots {
 			queries.Go(func() {
 				if _, err := s.Targets(t.Context(), TargetQuery{}); err != nil {
 					t.Error(err)
@@ -439,7 +439,7 @@ func TestQueriesTakeTurns(t *testing.T) {
 	for duration, want := range map[time.Duration]int32{5 * time.Millisecond: 1, time.Minute: 3} {
 		synctest.Test(t, func(t *testing.T) {
 			var running, overlapped atomic.Int32
-			d := newDirectory(newState("a1"), func(context.Context, TargetQuery) ([]control.Peer, error) {
+			d := newDirectory(newState("a1"), func(context.Context, TargetQuery) ([]rules.Peer, error) {
 				if running.Add(1) > 1 {
 					overlapped.Add(1)
 				}
@@ -462,8 +462,8 @@ func TestQueriesTakeTurns(t *testing.T) {
 func TestCourierKeepsTheNewestMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		transport := &fakeTransport{release: make(chan struct{})}
-		c := &courier{transport: transport, log: zerolog.Nop(), find: func(_ context.Context, name string) (*control.Peer, error) {
-			return &control.Peer{RPC: name}, nil
+		c := &courier{transport: transport, log: zerolog.Nop(), find: func(_ context.Context, name string) (*rules.Peer, error) {
+			return &rules.Peer{RPC: name}, nil
 		}}
 		for i := range 3 * lettersMax {
 			c.send(t.Context(), []degraded.Send{{To: fmt.Sprint(i), Message: &degraded.Message{}}})
@@ -531,21 +531,21 @@ func TestMissingInterfaceIsNotPinged(t *testing.T) {
 func TestMissingRailBecomesAFaultAfterTheGracePeriod(t *testing.T) {
 	const grace = time.Hour
 	for name, c := range map[string]struct {
-		rail               dataplane.OnRail
+		rail               plane.OnRail
 		running            time.Duration
 		isFault, isPending bool
 	}{
-		"present":              {rail: dataplane.OnRail{Interface: "eth1"}, running: 2 * grace},
-		"absent at the start":  {rail: dataplane.OnRail{Absent: true}, isPending: true},
-		"absent for long":      {rail: dataplane.OnRail{Absent: true}, running: grace, isFault: true},
-		"lost its address now": {rail: dataplane.OnRail{LostAt: dataplane.Now()}, running: 2 * grace, isPending: true},
+		"present":              {rail: plane.OnRail{Interface: "eth1"}, running: 2 * grace},
+		"absent at the start":  {rail: plane.OnRail{Absent: true}, isPending: true},
+		"absent for long":      {rail: plane.OnRail{Absent: true}, running: grace, isFault: true},
+		"lost its address now": {rail: plane.OnRail{LostAt: plane.Now()}, running: 2 * grace, isPending: true},
 	} {
 		s := newRailService(grace, c.rail)
 		if faults, pending := s.railFaults(s.started.Add(c.running)); (len(faults) == 1) != c.isFault || pending != c.isPending {
 			t.Errorf("%s: the faults are %+v, and pending is %v", name, faults, pending)
 		}
 	}
-	s := newRailService(0, dataplane.OnRail{Interface: "eth1", Address: "10.2.0.4:7746", LostAt: dataplane.Now()})
+	s := newRailService(0, plane.OnRail{Interface: "eth1", Address: "10.2.0.4:7746", LostAt: plane.Now()})
 	want := degraded.HostFault{Code: "no_interface", Check: "10.2.0.0/16", Detail: "it was eth1 with the address 10.2.0.4:7746"}
 	if faults, _ := s.railFaults(s.started); len(faults) != 1 || faults[0] != want {
 		t.Errorf("a lost address causes the faults %+v", faults)
@@ -553,10 +553,10 @@ func TestMissingRailBecomesAFaultAfterTheGracePeriod(t *testing.T) {
 }
 
 // newRailService returns a service whose second rail is selected by a subnet.
-func newRailService(grace time.Duration, second dataplane.OnRail) *Service {
+func newRailService(grace time.Duration, second plane.OnRail) *Service {
 	return &Service{started: time.Now(), Options: Options{
 		State: &snapshot.State{Config: &config.Config{Interfaces: []string{"ib0", "10.2.0.0/16"}, GracePeriod: grace}},
-		Rails: func() []dataplane.OnRail { return []dataplane.OnRail{{Interface: "ib0"}, second} },
+		Rails: func() []plane.OnRail { return []plane.OnRail{{Interface: "ib0"}, second} },
 	}}
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -39,9 +39,9 @@ const (
 // target is the directory's knowledge of one member.
 type target struct {
 	expectation
-	peer   control.Peer // peer is zero until the member's leader has listed the member.
-	silent int          // silent counts the pings that were lost since the last answer.
-	asked  bool         // asked is true once a query for pings has included the member.
+	peer   rules.Peer // peer is zero until the member's leader has listed the member.
+	silent int        // silent counts the pings that were lost since the last answer.
+	asked  bool       // asked is true once a query for pings has included the member.
 	// isAssumed is true if peer holds only the endpoints that the member had before it last left the view.
 	isAssumed bool
 }
@@ -73,22 +73,22 @@ type directory struct {
 	targets map[view.Identity]*target
 	retries map[uint16]*retry // retries is indexed by the number of the group.
 	running int
-	former  map[string][]control.Endpoint // former holds the endpoints of far nodes that have left the view, by name.
+	former  map[string][]rules.Endpoint // former holds the endpoints of far nodes that have left the view, by name.
 }
 
 // queryFunc returns the members that a query selects, if they answer pings.
-type queryFunc func(context.Context, TargetQuery) ([]control.Peer, error)
+type queryFunc func(context.Context, TargetQuery) ([]rules.Peer, error)
 
 func newDirectory(state *snapshot.State, query queryFunc, far func() []view.Identity) *directory {
 	return &directory{
 		state: state, own: state.Config.OwnGroup().ID, query: query, far: far,
-		targets: map[view.Identity]*target{}, retries: map[uint16]*retry{}, former: map[string][]control.Endpoint{},
+		targets: map[view.Identity]*target{}, retries: map[uint16]*retry{}, former: map[string][]rules.Endpoint{},
 	}
 }
 
 // rails returns the endpoints at which to ping a member, or nil if it must not be pinged now. A new member of this
 // node's group is pinged without a query, so that a join causes no RPC from every member.
-func (d *directory) rails(ctx context.Context, id view.Identity) []control.Endpoint {
+func (d *directory) rails(ctx context.Context, id view.Identity) []rules.Endpoint {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t := d.target(id)
@@ -169,9 +169,9 @@ func (d *directory) noteLoss(ctx context.Context, id view.Identity) bool {
 }
 
 // find returns the addresses of the named member's daemon. It may wait for a query.
-func (d *directory) find(ctx context.Context, name string) (*control.Peer, error) {
+func (d *directory) find(ctx context.Context, name string) (*rules.Peer, error) {
 	o := outlineOf(d.state)
-	for _, roster := range []*control.Roster{d.state.GroupStatus().Roster, o.upper} {
+	for _, roster := range []*rules.Roster{d.state.GroupStatus().Roster, o.upper} {
 		if roster != nil && roster.Named(name) != nil {
 			return &roster.Named(name).Peer, nil
 		}
@@ -182,7 +182,7 @@ func (d *directory) find(ctx context.Context, name string) (*control.Peer, error
 	}
 	peer := d.peerOf(id)
 	if peer.RPC == "" {
-		if err := d.fetch(ctx, id.Group, control.Of(id.Slot)); err != nil {
+		if err := d.fetch(ctx, id.Group, rules.Of(id.Slot)); err != nil {
 			return nil, fmt.Errorf("find %s: %w", name, err)
 		}
 		if peer = d.peerOf(id); peer.RPC == "" {
@@ -203,7 +203,7 @@ func memberNamed(v *view.ClusterView, name string) (view.Identity, bool) {
 	return view.Identity{}, false
 }
 
-func (d *directory) peerOf(id view.Identity) control.Peer {
+func (d *directory) peerOf(id view.Identity) rules.Peer {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.target(id).peer
@@ -234,7 +234,7 @@ func (d *directory) target(id view.Identity) *target {
 	if d.targets[id] == nil {
 		rails := d.former[id.Name]
 		delete(d.former, id.Name)
-		d.targets[id] = &target{peer: control.Peer{Rails: rails}, isAssumed: rails != nil}
+		d.targets[id] = &target{peer: rules.Peer{Rails: rails}, isAssumed: rails != nil}
 	}
 	return d.targets[id]
 }
@@ -242,9 +242,9 @@ func (d *directory) target(id view.Identity) *target {
 // selectWith returns the slots that a query about a member covers. They are this node's whole group, or the screened
 // and known nodes of another group. A query about a new member omits the nodes that answer, because a join would
 // otherwise make the leaders list them again for each node that screens the member. The caller must hold d.mu.
-func (d *directory) selectWith(id view.Identity) (slots control.Bitmap) {
+func (d *directory) selectWith(id view.Identity) (slots rules.Bitmap) {
 	if id.Group == d.own {
-		for slot := range uint16(control.Slots) {
+		for slot := range uint16(rules.Slots) {
 			slots.Set(slot)
 		}
 		return slots
@@ -291,12 +291,12 @@ func (d *directory) ask(ctx context.Context, id view.Identity, newEvidence bool)
 }
 
 // fetch asks the leader of a group about the members in the given slots, and updates their entries.
-func (d *directory) fetch(ctx context.Context, group uint16, slots control.Bitmap) error {
+func (d *directory) fetch(ctx context.Context, group uint16, slots rules.Bitmap) error {
 	v, register := outlineOf(d.state).view, d.state.Register()
 	if v == nil || v.Group(group) == nil {
 		return fmt.Errorf("group %d is not in this node's view", group)
 	}
-	peers, err := d.query(ctx, TargetQuery{Group: group, Slots: slots, Key: register.Keys[register.Key%control.KeySlots]})
+	peers, err := d.query(ctx, TargetQuery{Group: group, Slots: slots, Key: register.Keys[register.Key%rules.KeySlots]})
 	if err != nil {
 		return err
 	}
@@ -308,7 +308,7 @@ func (d *directory) fetch(ctx context.Context, group uint16, slots control.Bitma
 		}
 		t := d.target(id)
 		t.expectation, t.isAssumed = ignores, false
-		if i := slices.IndexFunc(peers, func(p control.Peer) bool { return p.Incarnation == id.Incarnation && p.Name == id.Name }); i >= 0 {
+		if i := slices.IndexFunc(peers, func(p rules.Peer) bool { return p.Incarnation == id.Incarnation && p.Name == id.Name }); i >= 0 {
 			t.expectation, t.peer = answers, peers[i]
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/health/degraded"
 	"rollcall/cmd/internal/health/hostcheck"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/view/publish"
 )
 
@@ -20,7 +20,7 @@ func (s *Service) railFaults(now time.Time) (faults []degraded.HostFault, pendin
 	for i, r := range s.Rails() {
 		missingFor, detail := now.Sub(s.started), "the node uses only its other rails"
 		if r.LostAt != 0 {
-			missingFor, detail = dataplane.Now().Since(r.LostAt), "it was "+r.Interface+" with the address "+r.Address
+			missingFor, detail = plane.Now().Since(r.LostAt), "it was "+r.Interface+" with the address "+r.Address
 		} else if !r.Absent {
 			continue
 		}

@@ -5,7 +5,7 @@ import (
 
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/health/degraded"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -16,8 +16,8 @@ type outline struct {
 	valid  bool              // valid is true if this node holds a lease.
 
 	// upper and upperMembers describe the top level. They are zero unless this node is a member of that level.
-	upper        *control.Roster
-	upperMembers control.Bitmap
+	upper        *rules.Roster
+	upperMembers rules.Bitmap
 }
 
 func outlineOf(state *snapshot.State) outline {
@@ -41,8 +41,8 @@ func (o *outline) root() string {
 }
 
 // leaderOf returns the leader of a group as the top level lists it, or nil if this node does not know one.
-func (o *outline) leaderOf(group uint16) *control.Entry {
-	if o.upper == nil || group >= control.FirstSeat || !o.upperMembers.Has(group) {
+func (o *outline) leaderOf(group uint16) *rules.Entry {
+	if o.upper == nil || group >= rules.FirstSeat || !o.upperMembers.Has(group) {
 		return nil
 	}
 	return o.upper.At(group)

@@ -9,7 +9,7 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/health/degraded"
 	"rollcall/cmd/internal/health/prober"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -18,7 +18,7 @@ import (
 type pinger struct {
 	state     *snapshot.State
 	directory *directory
-	plane     func() dataplane.Options
+	plane     func() plane.Options
 	prober    *prober.Prober
 	peers     map[uint64]view.Identity // peers holds the destination of each outstanding ping, by ID.
 
@@ -28,7 +28,7 @@ type pinger struct {
 	results   []degraded.Result
 }
 
-func newPinger(state *snapshot.State, d *directory, plane func() dataplane.Options) *pinger {
+func newPinger(state *snapshot.State, d *directory, plane func() plane.Options) *pinger {
 	return &pinger{
 		state: state, directory: d, plane: plane, prober: prober.New(prober.Options{Options: plane()}), peers: map[uint64]view.Identity{},
 	}

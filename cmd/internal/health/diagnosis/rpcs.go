@@ -12,7 +12,7 @@ import (
 
 	"rollcall/cmd/internal/health/degraded"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/rules"
 )
 
 // Client implements Transport with the daemon's RPC sender.
@@ -22,7 +22,7 @@ type Client struct{ *rpc.Sender }
 func routes(deliver func(*degraded.Message) error, targets queryFunc) []rpc.Route {
 	return []rpc.Route{
 		incomingMessage.Route(func(_ context.Context, m *degraded.Message) (*rpc.None, error) { return &rpc.None{}, deliver(m) }),
-		targetsQuery.Route(func(ctx context.Context, q TargetQuery) (*[]control.Peer, error) {
+		targetsQuery.Route(func(ctx context.Context, q TargetQuery) (*[]rules.Peer, error) {
 			peers, err := targets(ctx, q)
 			return &peers, err
 		}),
@@ -65,13 +65,13 @@ const targetsMax = 256 << 10
 // TargetQuery selects members that answer pings. Only the leader of their group can answer it.
 type TargetQuery struct {
 	Group uint16
-	Slots control.Bitmap // Slots contains the slots of the selected members.
-	Key   uint32         // Key is the ID of the key that signs the pings.
-	Hops  uint8          // Hops is the number of daemons that have forwarded the query.
+	Slots rules.Bitmap // Slots contains the slots of the selected members.
+	Key   uint32       // Key is the ID of the key that signs the pings.
+	Hops  uint8        // Hops is the number of daemons that have forwarded the query.
 }
 
 // QueryTargets returns the selected members that answer pings, with their addresses.
-func (c Client) QueryTargets(ctx context.Context, to string, q TargetQuery) ([]control.Peer, error) {
+func (c Client) QueryTargets(ctx context.Context, to string, q TargetQuery) ([]rules.Peer, error) {
 	peers, err := rpc.Elements(targetsQuery.Send(ctx, c.Sender, to, q))
 	for i := range peers {
 		if err := peers[i].Validate(); err != nil {
@@ -81,7 +81,7 @@ func (c Client) QueryTargets(ctx context.Context, to string, q TargetQuery) ([]c
 	return peers, err
 }
 
-var targetsQuery = rpc.Query[TargetQuery, []control.Peer]{
+var targetsQuery = rpc.Query[TargetQuery, []rules.Peer]{
 	Path: targetsPath, ResponseMax: targetsMax, Params: TargetQuery.params, Parse: targetQueryOf,
 }
 
@@ -95,7 +95,7 @@ func targetQueryOf(r *http.Request) (TargetQuery, error) {
 	group, badGroup := strconv.ParseUint(values.Get("group"), 10, 16)
 	key, badKey := strconv.ParseUint(values.Get("key"), 10, 32)
 	hops, badHops := strconv.ParseUint(values.Get("hops"), 10, 8)
-	var slots control.Bitmap
+	var slots rules.Bitmap
 	if errors.Join(badGroup, badKey, badHops, json.Unmarshal([]byte(values.Get("slots")), &slots)) != nil {
 		return TargetQuery{}, fmt.Errorf("invalid query %.80q: want numbers for group, slots, key and hops", r.URL.RawQuery)
 	}

@@ -12,7 +12,7 @@ import (
 	"rollcall/cmd/internal/health/degraded"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/rpc/rpctest"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/tests/must"
 )
 
@@ -41,23 +41,23 @@ func TestDegradedMessageIsDeliveredOnlyIfValid(t *testing.T) {
 }
 
 func TestTargetsQuery(t *testing.T) {
-	want := TargetQuery{Group: 247, Slots: control.Of(7, control.Slots-1), Key: 1<<32 - 1, Hops: 2}
-	targets := func(_ context.Context, q TargetQuery) ([]control.Peer, error) {
+	want := TargetQuery{Group: 247, Slots: rules.Of(7, rules.Slots-1), Key: 1<<32 - 1, Hops: 2}
+	targets := func(_ context.Context, q TargetQuery) ([]rules.Peer, error) {
 		switch {
 		case q == want:
-			return []control.Peer{{Name: "cn007", RPC: "10.0.0.7:7746"}}, nil
+			return []rules.Peer{{Name: "cn007", RPC: "10.0.0.7:7746"}}, nil
 		case q.Slots.Has(1):
-			return []control.Peer{{Name: "cn007"}}, nil
+			return []rules.Peer{{Name: "cn007"}}, nil
 		}
 		return nil, errors.New("no route")
 	}
 	sender, addr := connect(t, routes(nil, targets)...)
 	peers, err := sender.QueryTargets(t.Context(), addr, want)
 	must.Do(t, err)
-	if diff := cmp.Diff([]control.Peer{{Name: "cn007", RPC: "10.0.0.7:7746"}}, peers); diff != "" {
+	if diff := cmp.Diff([]rules.Peer{{Name: "cn007", RPC: "10.0.0.7:7746"}}, peers); diff != "" {
 		t.Error(diff)
 	}
-	if _, err := sender.QueryTargets(t.Context(), addr, TargetQuery{Slots: control.Of(1)}); err == nil {
+	if _, err := sender.QueryTargets(t.Context(), addr, TargetQuery{Slots: rules.Of(1)}); err == nil {
 		t.Error("a peer without an address was accepted")
 	}
 	_, err = sender.QueryTargets(t.Context(), addr, TargetQuery{})
@@ -78,7 +78,7 @@ func TestTargetsQuery(t *testing.T) {
 // Released daemons parse these requests, so their form must not change.
 func TestRPCsKeepTheirWireFormat(t *testing.T) {
 	sender, addr := connect(t, rpctest.Echo)
-	_, err := sender.QueryTargets(t.Context(), addr, TargetQuery{1, control.Of(3), 2, 3})
+	_, err := sender.QueryTargets(t.Context(), addr, TargetQuery{1, rules.Of(3), 2, 3})
 	rpctest.ExpectRequest(t, "GET /rpc/v1/targets?group=1&hops=3&key=2&slots=%5B8%2C0%2C0%2C0%5D", err)
 	rpctest.ExpectRequest(t, "POST /rpc/v1/degraded {}", sender.PostDegraded(t.Context(), addr, []byte("{}")))
 }

@@ -25,18 +25,18 @@ import (
 	"rollcall/cmd/internal/health/degraded"
 	"rollcall/cmd/internal/health/hostcheck"
 	"rollcall/cmd/internal/host/quiet"
-	"rollcall/control"
-	"rollcall/dataplane"
+	"rollcall/control/rules"
+	"rollcall/dataplane/plane"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
 
 // Transport reaches other daemons. Client implements it.
 type Transport interface {
-	AddPeer(*control.Peer)
+	AddPeer(*rules.Peer)
 	AcceptsTCP(ctx context.Context, address string, wake bool) (bool, error)
 	PostDegraded(ctx context.Context, to string, message []byte) error
-	QueryTargets(ctx context.Context, to string, q TargetQuery) ([]control.Peer, error)
+	QueryTargets(ctx context.Context, to string, q TargetQuery) ([]rules.Peer, error)
 }
 
 // Options connect a Service to the rest of the daemon.
@@ -47,9 +47,9 @@ type Options struct {
 	Log       zerolog.Logger
 
 	// Plane returns the data plane's options with the current keys and addresses.
-	Plane func() dataplane.Options
+	Plane func() plane.Options
 	// Rails describes the current state of each rail.
-	Rails func() []dataplane.OnRail
+	Rails func() []plane.OnRail
 	// Accepted returns the number of TCP connections that the daemon has accepted.
 	Accepted func() uint64
 	// IsUnreached reports whether a peer has been answering for the grace period that it cannot connect back.
@@ -67,7 +67,7 @@ type Options struct {
 
 // inboxMax is the number of messages that may wait for the state machine. It has room for one from each member of a
 // group and from each group leader.
-const inboxMax = 2 * control.Slots
+const inboxMax = 2 * rules.Slots
 
 var errBusy = errors.New("too many pending messages about degraded nodes; try again")
 
@@ -108,7 +108,7 @@ func New(o Options) *Service {
 	s.membership = membership{state: o.State, isAnnounced: o.IsAnnounced}
 	s.pinger = newPinger(o.State, s.directory, o.Plane)
 	s.courier = &courier{transport: o.Transport, find: s.directory.find, log: o.Log}
-	s.isResumed = register.State == control.RegisterMember
+	s.isResumed = register.State == rules.RegisterMember
 	settings := degraded.Config{
 		Self: cfg.Node, Grace: cfg.GracePeriod, ReplyTimeout: replyTimeout(cfg), Seed: rand.Uint64(),
 		Resumed: s.isResumed, CheckPeriod: cfg.CheckInterval + cfg.CheckTimeout,

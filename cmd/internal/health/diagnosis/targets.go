@@ -9,7 +9,7 @@ import (
 
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
@@ -24,7 +24,7 @@ const (
 )
 
 // Targets returns the selected members that answer pings. It forwards the query unless this node leads their group.
-func (s *Service) Targets(ctx context.Context, q TargetQuery) ([]control.Peer, error) {
+func (s *Service) Targets(ctx context.Context, q TargetQuery) ([]rules.Peer, error) {
 	o, cfg := outlineOf(s.State), s.State.Config
 	own := cfg.OwnGroup().ID
 	if q.Group == own && o.leader == cfg.Node {
@@ -43,7 +43,7 @@ func (s *Service) Targets(ctx context.Context, q TargetQuery) ([]control.Peer, e
 		if i < len(next)-1 {
 			limit, cancel = context.WithTimeout(ctx, hopTimeout)
 		}
-		var peers []control.Peer
+		var peers []rules.Peer
 		peers, err = s.Transport.QueryTargets(limit, daemon.RPC, q)
 		cancel()
 		if err == nil || i == 0 && rpc.IsNotFound(err) { // A released leader cannot confirm any member.
@@ -55,7 +55,7 @@ func (s *Service) Targets(ctx context.Context, q TargetQuery) ([]control.Peer, e
 
 // nextHops returns the daemons to which a query about a group is forwarded, in the order of the attempts. The leader of
 // a third group serves as a detour, because the path between two groups may be cut.
-func (s *Service) nextHops(o *outline, group, own uint16) (next []*control.Entry) {
+func (s *Service) nextHops(o *outline, group, own uint16) (next []*rules.Entry) {
 	if o.leader != s.State.Config.Node {
 		if leader := s.State.RosterEntry(o.leader); leader != nil {
 			next = append(next, leader)
@@ -66,8 +66,8 @@ func (s *Service) nextHops(o *outline, group, own uint16) (next []*control.Entry
 		return nil
 	}
 	next = append(next, o.leaderOf(group))
-	for i := range uint16(control.FirstSeat) {
-		if third := (own + i) % control.FirstSeat; third != own && third != group && o.leaderOf(third) != nil {
+	for i := range uint16(rules.FirstSeat) {
+		if third := (own + i) % rules.FirstSeat; third != own && third != group && o.leaderOf(third) != nil {
 			return append(next, o.leaderOf(third))
 		}
 	}
@@ -75,7 +75,7 @@ func (s *Service) nextHops(o *outline, group, own uint16) (next []*control.Entry
 }
 
 // ownTargets answers a query about the group that this node leads.
-func (s *Service) ownTargets(ctx context.Context, q TargetQuery) ([]control.Peer, error) {
+func (s *Service) ownTargets(ctx context.Context, q TargetQuery) ([]rules.Peer, error) {
 	if err := s.refreshIfOld(ctx); err != nil {
 		return nil, fmt.Errorf("query the members of group %d: %w", q.Group, err)
 	}
@@ -84,7 +84,7 @@ func (s *Service) ownTargets(ctx context.Context, q TargetQuery) ([]control.Peer
 	if group.Leader != s.State.Config.Node || group.Roster == nil {
 		return nil, errors.New("this node no longer leads its group; try again")
 	}
-	var peers []control.Peer
+	var peers []rules.Peer
 	for _, entry := range snapshot.EntriesIn(group.Roster, group.Members.And(q.Slots)) {
 		if answersPings(host, entry.Slot, q.Key) {
 			peers = append(peers, entry.Peer)

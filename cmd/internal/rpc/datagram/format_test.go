@@ -4,13 +4,13 @@ import (
 	"reflect"
 	"testing"
 
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/dataplane/plane"
 )
 
 // FuzzHandle passes its input to a transport twice: as it is, and sealed under the right key.
 func FuzzHandle(f *testing.F) {
-	epoch := epochFrom(&control.Peer{Name: "node0", RPC: "node0:1"}, 1)
+	epoch := epochFrom(&rules.Peer{Name: "node0", RPC: "node0:1"}, 1)
 	for _, seed := range [][]byte{encodeEpoch(&epoch), encodeHello("node0"), encodeWelcome("node0", 1), append([]byte("RCEP"), make([]byte, 99)...)} {
 		f.Add(seed)
 	}

@@ -4,7 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 
 // path is what this daemon knows about sending datagrams to one node.
 type path struct {
-	peer    *control.Peer
+	peer    *rules.Peer
 	session session // session is that of the node's daemon. It is zero unless the path is confirmed.
 	// since is this daemon's counter when the path was last confirmed or in doubt. Only the welcome for a later datagram
 	// counts.
@@ -55,7 +56,7 @@ func (p *path) needsHello(now time.Time) bool {
 // Maintain replaces the set of nodes to which this daemon sends epochs or would after a failover, and sends the hellos
 // that are due. It must be called periodically. It returns the RPC addresses of the nodes that need a persistent
 // connection, because the epoch after a failure may not reach them in a datagram.
-func (t *Transport) Maintain(recipients []*control.Peer, now time.Time) (unreached []string) {
+func (t *Transport) Maintain(recipients []*rules.Peer, now time.Time) (unreached []string) {
 	before, hellos := t.paths, 0
 	t.paths = make(map[string]*path, len(recipients))
 	for _, peer := range recipients {
@@ -84,15 +85,15 @@ func (t *Transport) Maintain(recipients []*control.Peer, now time.Time) (unreach
 
 // Observe must be called for each received message before the protocol handles it. A node that asks for an epoch may
 // have lost a datagram, or may now run another release, so its path must be confirmed again.
-func (t *Transport) Observe(m *control.Message) {
+func (t *Transport) Observe(m *protocol.Message) {
 	t.noteTable(m)
-	if p := t.paths[m.From.RPC]; p != nil && m.Kind == control.MessageWant && m.Level > 0 {
+	if p := t.paths[m.From.RPC]; p != nil && m.Kind == protocol.MessageWant && m.Level > 0 {
 		*p = path{peer: p.peer, since: t.counter, awaitsAnswer: true}
 	}
 }
 
 // noteTable updates hasLargeTable if a sent or received message carries a VM table.
-func (t *Transport) noteTable(m *control.Message) {
+func (t *Transport) noteTable(m *protocol.Message) {
 	if isEpoch(m) && m.Content.Table > 0 {
 		t.hasLargeTable = m.Content.Table > smallTableMax
 	}

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 
 	"rollcall/cmd/internal/config/key"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/dataplane/plane"
 )
 
@@ -16,8 +16,8 @@ const sendersMax = 4096
 type Config struct {
 	Cluster, Node string
 	Keys          key.Ring
-	Send          func([]plane.Datagram) // Send sends datagrams without blocking.
-	Deliver       func(*control.Message) // Deliver passes a received epoch to the daemon without blocking.
+	Send          func([]plane.Datagram)  // Send sends datagrams without blocking.
+	Deliver       func(*protocol.Message) // Deliver passes a received epoch to the daemon without blocking.
 	// IsQueued reports whether an earlier epoch is on its way to a daemon by RPC. A datagram must not overtake that
 	// epoch, because each is a delta from the one before.
 	IsQueued func(address string) bool
@@ -39,7 +39,7 @@ type Transport struct {
 	queued []plane.Datagram
 	// encoded is the plaintext of encodedOf, or nil if that does not fit. All messages of an epoch share their Content.
 	encoded   []byte
-	encodedOf *control.Content
+	encodedOf *protocol.Content
 	// hasLargeTable is set if the last VM table exceeded smallTableMax. The failure of a VM host changes that table.
 	hasLargeTable bool
 
@@ -77,7 +77,7 @@ func (t *Transport) Counts() Counts {
 
 // Queue takes a message for the next Flush if it is a small epoch on a confirmed path. Otherwise it returns false, and
 // the caller must send the message by RPC.
-func (t *Transport) Queue(e *control.Envelope) bool {
+func (t *Transport) Queue(e *protocol.Envelope) bool {
 	p, m := t.paths[e.To], &e.Message
 	t.noteTable(m)
 	if p == nil || !isEpoch(m) {

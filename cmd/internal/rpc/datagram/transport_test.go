@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config/key"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/dataplane/plane"
 )
 
@@ -27,8 +28,8 @@ type network struct {
 // node is one daemon. It has two rails, so each datagram arrives twice.
 type node struct {
 	*Transport
-	peer      *control.Peer
-	delivered []*control.Message
+	peer      *rules.Peer
+	delivered []*protocol.Message
 	isDeaf    bool // isDeaf is set if the node drops all datagrams, like an older release or a firewall.
 	isQueued  bool // isQueued is the result of Config.IsQueued.
 }
@@ -37,9 +38,9 @@ type node struct {
 func newNetwork(t *testing.T) (w *network, leader, a, b *node) {
 	w = &network{t: t, now: time.Now(), keys: key.Ring{key.Generate()}, mtu: plane.DatagramMax}
 	for i := range byte(3) {
-		n := &node{peer: &control.Peer{Name: fmt.Sprint("node", i), RPC: fmt.Sprintf("10.0.0.%d:7746", i), Incarnation: 7}}
+		n := &node{peer: &rules.Peer{Name: fmt.Sprint("node", i), RPC: fmt.Sprintf("10.0.0.%d:7746", i), Incarnation: 7}}
 		for rail := range byte(2) {
-			n.peer.Rails = append(n.peer.Rails, control.Endpoint{UDP: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, rail, 0, i}), 7746)})
+			n.peer.Rails = append(n.peer.Rails, rules.Endpoint{UDP: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, rail, 0, i}), 7746)})
 		}
 		w.nodes = append(w.nodes, n)
 		w.start(n, "test")
@@ -51,7 +52,7 @@ func newNetwork(t *testing.T) (w *network, leader, a, b *node) {
 func (w *network) start(n *node, cluster string) {
 	n.delivered, n.Transport = nil, New(Config{
 		Cluster: cluster, Node: n.peer.Name, Keys: w.keys,
-		Deliver:  func(m *control.Message) { n.delivered = append(n.delivered, m) },
+		Deliver:  func(m *protocol.Message) { n.delivered = append(n.delivered, m) },
 		IsQueued: func(string) bool { return n.isQueued },
 		Send: func(all []plane.Datagram) {
 			for _, d := range all {
@@ -76,22 +77,22 @@ func (w *network) deliver(from, to *node, b []byte) {
 // maintain advances the clock, calls the leader's Maintain, and returns its result.
 func (w *network) maintain(after time.Duration) []string {
 	w.now = w.now.Add(after)
-	return w.nodes[0].Maintain([]*control.Peer{w.nodes[1].peer, w.nodes[2].peer}, w.now)
+	return w.nodes[0].Maintain([]*rules.Peer{w.nodes[1].peer, w.nodes[2].peer}, w.now)
 }
 
-func epochFrom(p *control.Peer, seq uint64) control.Message {
-	return control.Message{
-		Kind: control.MessageContent, Cluster: "test", Level: 1, Group: 2, Instance: 3, Identity: 4, Running: true,
-		From:    control.Peer{Name: p.Name, RPC: p.RPC, Incarnation: p.Incarnation},
-		Left:    []control.Leaver{{Group: 5, Slot: 6, Incarnation: 1 << 60}},
-		Content: &control.Content{Seq: seq, Parts: 1, Root: "the-root", Table: 2, Body: []byte("the-name-of-a-node")},
+func epochFrom(p *rules.Peer, seq uint64) protocol.Message {
+	return protocol.Message{
+		Kind: protocol.MessageContent, Cluster: "test", Level: 1, Group: 2, Instance: 3, Identity: 4, Running: true,
+		From:    rules.Peer{Name: p.Name, RPC: p.RPC, Incarnation: p.Incarnation},
+		Left:    []protocol.Leaver{{Group: 5, Slot: 6, Incarnation: 1 << 60}},
+		Content: &protocol.Content{Seq: seq, Parts: 1, Root: "the-root", Table: 2, Body: []byte("the-name-of-a-node")},
 	}
 }
 
 // send offers an epoch to the leader's transport, and reports whether it was sent as a datagram.
 func (w *network) send(to *node, seq uint64) bool {
 	defer w.nodes[0].Flush()
-	return w.nodes[0].Queue(&control.Envelope{To: to.peer.RPC, Message: epochFrom(w.nodes[0].peer, seq)})
+	return w.nodes[0].Queue(&protocol.Envelope{To: to.peer.RPC, Message: epochFrom(w.nodes[0].peer, seq)})
 }
 
 // expect fails the test unless a node has received exactly the given epochs since its start.
@@ -165,7 +166,7 @@ func TestNodeThatDatagramsDoNotReachUsesRPCs(t *testing.T) {
 
 func TestRequestedEpochIsSentByRPC(t *testing.T) {
 	w, leader, a, _ := newNetwork(t)
-	want := &control.Message{Kind: control.MessageWant, Level: 1, From: *a.peer}
+	want := &protocol.Message{Kind: protocol.MessageWant, Level: 1, From: *a.peer}
 	w.maintain(0)
 	oldWelcome, _ := a.Handle(w.wire[0])
 	leader.Observe(want)
@@ -189,26 +190,26 @@ func TestRestartedDaemonGetsEpochAgain(t *testing.T) {
 }
 
 func TestOnlySmallEpochsAreSent(t *testing.T) {
-	for name, change := range map[string]func(leader *node, m *control.Message){
-		"other kind":      func(_ *node, m *control.Message) { m.Kind, m.Content = control.MessageLeft, nil },
-		"state of group":  func(_ *node, m *control.Message) { m.Level = 0 },
-		"several parts":   func(_ *node, m *control.Message) { m.Content.Parts = 2 },
-		"many leavers":    func(_ *node, m *control.Message) { m.Left = make([]control.Leaver, 100) },
-		"unknown field":   func(_ *node, m *control.Message) { m.Version = 1 },
-		"previous name":   func(_ *node, m *control.Message) { m.From.Name = "previous" },
-		"follows an RPC":  func(leader *node, _ *control.Message) { leader.isQueued = true },
-		"one byte beyond": func(_ *node, m *control.Message) { fill(m, plaintextMax+1) },
+	for name, change := range map[string]func(leader *node, m *protocol.Message){
+		"other kind":      func(_ *node, m *protocol.Message) { m.Kind, m.Content = protocol.MessageLeft, nil },
+		"state of group":  func(_ *node, m *protocol.Message) { m.Level = 0 },
+		"several parts":   func(_ *node, m *protocol.Message) { m.Content.Parts = 2 },
+		"many leavers":    func(_ *node, m *protocol.Message) { m.Left = make([]protocol.Leaver, 100) },
+		"unknown field":   func(_ *node, m *protocol.Message) { m.Version = 1 },
+		"previous name":   func(_ *node, m *protocol.Message) { m.From.Name = "previous" },
+		"follows an RPC":  func(leader *node, _ *protocol.Message) { leader.isQueued = true },
+		"one byte beyond": func(_ *node, m *protocol.Message) { fill(m, plaintextMax+1) },
 	} {
 		w, leader, a, _ := newNetwork(t)
 		w.maintain(0)
-		e := control.Envelope{To: a.peer.RPC, Message: epochFrom(leader.peer, 1)}
+		e := protocol.Envelope{To: a.peer.RPC, Message: epochFrom(leader.peer, 1)}
 		if change(leader, &e.Message); leader.Queue(&e) {
 			t.Errorf("%s: the message was taken", name)
 		}
 	}
 	w, leader, a, _ := newNetwork(t)
 	w.maintain(0)
-	e := control.Envelope{To: a.peer.RPC, Message: epochFrom(leader.peer, 1)}
+	e := protocol.Envelope{To: a.peer.RPC, Message: epochFrom(leader.peer, 1)}
 	fill(&e.Message, plaintextMax)
 	leader.Queue(&e)
 	if leader.Flush(); len(a.delivered) != 1 || len(w.last()) != plane.DatagramMax {
@@ -217,7 +218,7 @@ func TestOnlySmallEpochsAreSent(t *testing.T) {
 }
 
 // fill pads the body of an epoch so that its plaintext has the given length.
-func fill(m *control.Message, length int) {
+func fill(m *protocol.Message, length int) {
 	m.Content.Body = append(m.Content.Body, make([]byte, length-len(encodeEpoch(m)))...)
 }
 
@@ -306,9 +307,9 @@ func TestKeyRotationLosesNoEpoch(t *testing.T) {
 
 func TestHellosAreSentInBatches(t *testing.T) {
 	w, leader, _, _ := newNetwork(t)
-	var peers []*control.Peer
+	var peers []*rules.Peer
 	for i := range helloBatch + 1 {
-		peers = append(peers, &control.Peer{Name: fmt.Sprint("n", i), RPC: fmt.Sprint("n:", i)})
+		peers = append(peers, &rules.Peer{Name: fmt.Sprint("n", i), RPC: fmt.Sprint("n:", i)})
 	}
 	for _, want := range []int{helloBatch, helloBatch + 1, helloBatch + 1} {
 		if leader.Maintain(slices.Concat(peers, peers), w.now); len(w.wire) != want {
@@ -336,12 +337,12 @@ func TestLateLeaversAreSentByRPC(t *testing.T) {
 	if !w.send(a, 1) || w.send(a, 1) {
 		t.Error("leavers must travel in a datagram with a new epoch, and by RPC with a repeated one")
 	}
-	leader.Observe(&control.Message{Kind: control.MessageWant, Level: 1, From: *a.peer})
+	leader.Observe(&protocol.Message{Kind: protocol.MessageWant, Level: 1, From: *a.peer})
 	w.send(a, 2)
 	if w.maintain(0); w.send(a, 2) {
 		t.Error("leavers were sent in a datagram after their epoch was sent by RPC")
 	}
-	e := control.Envelope{To: a.peer.RPC, Message: epochFrom(leader.peer, 2)}
+	e := protocol.Envelope{To: a.peer.RPC, Message: epochFrom(leader.peer, 2)}
 	if e.Message.Left = nil; !leader.Queue(&e) {
 		t.Error("a repeated epoch without leavers was not taken")
 	}
@@ -349,13 +350,13 @@ func TestLateLeaversAreSentByRPC(t *testing.T) {
 
 // The epoch that removes a VM host carries the whole VM table, and must not wait for a handshake with each member.
 func TestLargeVMTableKeepsConnections(t *testing.T) {
-	for role, handle := range map[string]func(*node, *control.Envelope){
-		"leader":    func(n *node, e *control.Envelope) { n.Queue(e) },
-		"successor": func(n *node, e *control.Envelope) { n.Observe(&e.Message) },
+	for role, handle := range map[string]func(*node, *protocol.Envelope){
+		"leader":    func(n *node, e *protocol.Envelope) { n.Queue(e) },
+		"successor": func(n *node, e *protocol.Envelope) { n.Observe(&e.Message) },
 	} {
 		w, sender, a, b := newNetwork(t)
 		for i, step := range []struct{ table, connections int }{{plaintextMax, 2}, {0, 2}, {100, 0}} {
-			e := control.Envelope{To: a.peer.RPC, Message: epochFrom(sender.peer, uint64(i+1))}
+			e := protocol.Envelope{To: a.peer.RPC, Message: epochFrom(sender.peer, uint64(i+1))}
 			e.Message.Content.Table, e.Message.Content.Body = step.table, make([]byte, step.table+1)
 			handle(sender, &e)
 			if kept := w.maintain(0); len(kept) != step.connections {

@@ -10,7 +10,7 @@ import (
 
 // Slurm sets a node DOWN by itself if it notices a crash first. This file finds that crash, so that the node can be
 // resumed. An epoch records an ordinary crash. For all others, the rule for a cluster that was away applies (see
-// control.ReturnTime): a node that is missing afterwards has crashed, unless it is known to have left.
+// protocol.ReturnTime): a node that is missing afterwards has crashed, unless it is known to have left.
 
 // comebackTime is the time that a node gets to boot after the cluster was away. Slurm may notice the node's crash that
 // long before or after the cluster's return.

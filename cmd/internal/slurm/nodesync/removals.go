@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view/publish"
 )
 
@@ -49,7 +49,7 @@ func collectRemovals(events []publish.EventDocument) (r removals) {
 
 // add records an event. Events must be added in their order.
 func (r *removals) add(e *publish.EventDocument) {
-	if !e.Top || e.Kind != control.EventInstalled.String() {
+	if !e.Top || e.Kind != protocol.EventInstalled.String() {
 		return
 	}
 	if r.byNode == nil {

@@ -6,7 +6,7 @@ import (
 
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/vm/vmhost"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/virtual"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -33,7 +33,7 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	}
 	d.Valid, _ = s.Lease(in.Cluster)
 	d.Moves, d.Handovers, d.Storage = true, true, true
-	d.ReturnTime = control.ReturnTime(s.Config.FoundWait)
+	d.ReturnTime = protocol.ReturnTime(s.Config.FoundWait)
 	d.Keep = keptDisks(t, s.Config.Node)
 	d.Records = recordsIn(t, &s.Config.Virtual)
 	d.All, d.Wait = idsIn(t), waitingFor(t, s.Config.Node)

@@ -9,7 +9,7 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -87,10 +87,10 @@ func (s *Hosting) gatherDisks(ctx context.Context, top *view.Group) (disks []pub
 		disks []publish.RetainedDisk
 		err   error
 	}
-	survey.QueryAll(hosts, func(host control.Entry) (a answer) {
+	survey.QueryAll(hosts, func(host rules.Entry) (a answer) {
 		a.disks, a.err = s.disksOf(ctx, host.Name)
 		return a
-	}, func(host control.Entry, a answer) {
+	}, func(host rules.Entry, a answer) {
 		if a.err != nil {
 			silent = append(silent, host.Name)
 		}
@@ -109,11 +109,11 @@ func (s *Hosting) gatherDisks(ctx context.Context, top *view.Group) (disks []pub
 }
 
 // hostsToAsk splits the configured VM hosts into those that are in a view and those that are not.
-func (s *Hosting) hostsToAsk(top *view.Group) (present []control.Entry, absent []string) {
+func (s *Hosting) hostsToAsk(top *view.Group) (present []rules.Entry, absent []string) {
 	members := memberNames(top)
 	for _, name := range s.Config.Virtual.Hosts {
 		if members[name] {
-			present = append(present, control.Entry{Peer: control.Peer{Name: name}})
+			present = append(present, rules.Entry{Peer: rules.Peer{Name: name}})
 		} else {
 			absent = append(absent, name)
 		}

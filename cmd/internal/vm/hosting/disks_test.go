@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/virtual"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
@@ -47,7 +47,7 @@ func withRetainedDisk(t *testing.T) (s *Hosting, local, remote *fakeDisks) {
 	local, remote = &fakeDisks{disks: []publish.RetainedDisk{{Name: "mpi2.00000001", Machine: "mpi2", MachineID: 2}}}, &fakeDisks{}
 	s.LocalDisks, s.RemoteDisks = local, fakeRemote{remote}
 	s.client.waiting = map[uint64]chan<- string{}
-	s.client.offer = func(in control.HostInput) error {
+	s.client.offer = func(in protocol.HostInput) error {
 		next, err := s.Table().Give(in.Virtual.Order)
 		must.Do(t, err)
 		next, err = next.Give(&virtual.Order{Kind: virtual.OrderRelease, Names: "mpi", Host: "cn002", Version: next.Version})
@@ -56,7 +56,7 @@ func withRetainedDisk(t *testing.T) (s *Hosting, local, remote *fakeDisks) {
 		_, err = virtual.Parse(next.Encode())
 		must.Do(t, err)
 		s.SetTable(next)
-		s.CompleteOrders([]control.VirtualOutcome{{ID: in.Virtual.ID}})
+		s.CompleteOrders([]protocol.VirtualOutcome{{ID: in.Virtual.ID}})
 		return nil
 	}
 	return s, local, remote
@@ -89,7 +89,7 @@ func TestRestoreShutsTheGuestDownFirst(t *testing.T) {
 	local.changed = func(publish.DiskRequest) error { return nil }
 	var orders []string
 	apply := s.client.offer
-	s.client.offer = func(in control.HostInput) error {
+	s.client.offer = func(in protocol.HostInput) error {
 		orders = append(orders, fmt.Sprint(in.Virtual.Order.Kind, " ", in.Virtual.Order.Count))
 		return apply(in)
 	}

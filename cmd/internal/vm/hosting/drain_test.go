@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
@@ -197,7 +197,7 @@ func TestMigrationAddressesCoverAllRails(t *testing.T) {
 	s := newTestHosting(t)
 	s.Config.Virtual.Port = 7748
 	peer := &s.RosterEntry("cn002").Peer
-	peer.Rails = []control.Endpoint{{UDP: netip.MustParseAddrPort("192.0.2.2:7747")}, {}, {UDP: netip.MustParseAddrPort("198.51.100.2:7747")}}
+	peer.Rails = []rules.Endpoint{{UDP: netip.MustParseAddrPort("192.0.2.2:7747")}, {}, {UDP: netip.MustParseAddrPort("198.51.100.2:7747")}}
 	for rpc, want := range map[string]string{"192.0.2.2:7747": "192.0.2.2:7748 198.51.100.2:7748", "203.0.113.2:7747": "203.0.113.2:7748"} {
 		peer.RPC = rpc
 		if got := strings.Join(s.migrationAddresses("cn002"), " "); got != want {

@@ -3,7 +3,7 @@ package hosting
 import (
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/virtual"
 	"rollcall/view/publish"
 )
@@ -14,7 +14,7 @@ const eventStartsMax = 2
 
 // vmEvents returns the events for the changes between two reports of rollcall-vmd. For the first report, before is nil,
 // and only changes after since, the start of this daemon, produce events.
-func vmEvents(t *virtual.Table, before, now map[uint64]publish.MachineReport, since time.Time) (events []control.Event) {
+func vmEvents(t *virtual.Table, before, now map[uint64]publish.MachineReport, since time.Time) (events []protocol.Event) {
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
 		for j := range c.Machines {
@@ -23,16 +23,16 @@ func vmEvents(t *virtual.Table, before, now map[uint64]publish.MachineReport, si
 			if !reported || before == nil && r.Since.Before(since) {
 				continue
 			}
-			e := control.Event{Nodes: []string{c.MachineName(&c.Machines[j])}}
+			e := protocol.Event{Nodes: []string{c.MachineName(&c.Machines[j])}}
 			if isNewlyBlank(t.RecordOf(c, &c.Machines[j]), &previous, &r) {
-				events = append(events, control.Event{Kind: control.EventVMLostData, Nodes: e.Nodes, Why: "rollcall vc disks lists its old disk"})
+				events = append(events, protocol.Event{Kind: protocol.EventVMLostData, Nodes: e.Nodes, Why: "rollcall vc disks lists its old disk"})
 			}
 			crashLoop := r.Starts > eventStartsMax
 			switch ran := previous.State == publish.MachineRuns || previous.State == publish.MachinePaused; {
 			case r.State == publish.MachineRuns && !(known && ran) && !crashLoop && !arrivedByMigration(&r):
-				e.Kind, e.Why = control.EventVMStarted, shortReason(r.Anew)
+				e.Kind, e.Why = protocol.EventVMStarted, shortReason(r.Anew)
 			case r.State == publish.MachineFailed && (previous.State != publish.MachineFailed && !crashLoop || r.GivenUp && !previous.GivenUp):
-				e.Kind, e.Why = control.EventVMFailed, shortReason(r.Why)
+				e.Kind, e.Why = protocol.EventVMFailed, shortReason(r.Why)
 			default:
 				continue
 			}

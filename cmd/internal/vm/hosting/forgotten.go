@@ -13,7 +13,7 @@ import (
 
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/view"
 	"rollcall/view/hostlist"
@@ -123,14 +123,14 @@ func (s *Hosting) gatherClaims(ctx context.Context, top *view.Group, t *virtual.
 		err          error
 	}
 	records := recordsIn(t, &s.Config.Virtual)
-	survey.QueryAll(hosts, func(host control.Entry) (a answer) {
+	survey.QueryAll(hosts, func(host rules.Entry) (a answer) {
 		if host.Name == s.Config.Node {
 			a.descriptions, a.err = s.forgottenHere()
 		} else {
 			a.descriptions, a.err = s.AskForgotten(ctx, s.DaemonOf(host.Name).RPC)
 		}
 		return a
-	}, func(host control.Entry, a answer) {
+	}, func(host rules.Entry, a answer) {
 		if a.err != nil {
 			silent = append(silent, host.Name)
 		}

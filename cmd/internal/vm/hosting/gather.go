@@ -10,7 +10,7 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/view/publish"
 )
@@ -67,7 +67,7 @@ var gatherTimeouts = map[rpc.Scope]time.Duration{
 // groups. The VMs of a host that does not answer are missing from the result.
 func (s *Hosting) gatherReports(ctx context.Context, scope rpc.Scope) map[uint64]publish.MachineReport {
 	route := s.routeOf(scope)
-	ask := func(ctx context.Context, daemon control.Peer) (*[]publish.MachineReport, error) {
+	ask := func(ctx context.Context, daemon rules.Peer) (*[]publish.MachineReport, error) {
 		if daemon.Name == s.Config.Node {
 			return new(s.Machines(ctx, route.Part)), nil
 		}
@@ -76,7 +76,7 @@ func (s *Hosting) gatherReports(ctx context.Context, scope rpc.Scope) map[uint64
 	}
 	reports := map[uint64]publish.MachineReport{}
 	timeout := survey.Timeout{One: gatherTimeouts[route.Part], All: gatherTimeouts[route.Part]}
-	survey.Gather(ctx, s.Survey, route, timeout, ask, func(_ control.Entry, machines *[]publish.MachineReport) {
+	survey.Gather(ctx, s.Survey, route, timeout, ask, func(_ rules.Entry, machines *[]publish.MachineReport) {
 		if machines == nil {
 			return
 		}
@@ -94,13 +94,13 @@ func (s *Hosting) routeOf(scope rpc.Scope) survey.Route {
 			return route
 		}
 	}
-	return survey.Route{Daemons: []control.Entry{{Peer: control.Peer{Name: s.Config.Node}}}, Part: rpc.ScopeNode}
+	return survey.Route{Daemons: []rules.Entry{{Peer: rules.Peer{Name: s.Config.Node}}}, Part: rpc.ScopeNode}
 }
 
 // hostsInGroup returns the nodes of this node's group that have VMs assigned, even if they are out of the view.
-func (s *Hosting) hostsInGroup(own *snapshot.Host) []control.Entry {
+func (s *Hosting) hostsInGroup(own *snapshot.Host) []rules.Entry {
 	hosts := hostsOf(s.Table())
-	return slices.DeleteFunc(slices.Clone(own.Status.Group.Roster.Seats), func(e control.Entry) bool { return !hosts[e.Name] })
+	return slices.DeleteFunc(slices.Clone(own.Status.Group.Roster.Seats), func(e rules.Entry) bool { return !hosts[e.Name] })
 }
 
 // Machines returns the status of the VMs in a scope of the cluster. It serves the queries of other daemons.

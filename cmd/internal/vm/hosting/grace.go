@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/virtual"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -69,7 +69,7 @@ func (s *Hosting) explainWait(t *virtual.Table, c *virtual.Cluster, m *virtual.M
 		return publish.WaitBoot, waits + "; no VM moves while the view has only one node"
 	case r.Marks.Has(virtual.MarkBooting):
 		return publish.WaitBoot, fmt.Sprintf("%s and has not returned since the outage; after %v, a host with capacity %s",
-			waits, max(wait, control.ReturnTime(s.Config.FoundWait)), then)
+			waits, max(wait, protocol.ReturnTime(s.Config.FoundWait)), then)
 	case wait == 0:
 		return "", ""
 	}

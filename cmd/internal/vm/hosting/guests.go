@@ -14,7 +14,7 @@ import (
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control/virtual"
-	"rollcall/dataplane"
+	"rollcall/dataplane/plane"
 	"rollcall/view/publish"
 )
 
@@ -101,5 +101,5 @@ func newGuestSender(c *virtual.Cluster, node string) *rpc.Sender {
 // guestRPCAddress returns the RPC address of the rollcalld inside a VM, given the VM's address in CIDR notation.
 func guestRPCAddress(address string) string {
 	host, _, _ := strings.Cut(address, "/")
-	return net.JoinHostPort(host, strconv.Itoa(dataplane.DefaultPort))
+	return net.JoinHostPort(host, strconv.Itoa(plane.DefaultPort))
 }

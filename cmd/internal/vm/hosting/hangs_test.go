@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/vm/vmhost"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/virtual"
 	"rollcall/tests/must"
 )
@@ -24,7 +24,7 @@ func TestHungVMDLosesItsWaitingVMs(t *testing.T) {
 		s, hung, orders := newTestHosting(t), time.Now(), make(chan *virtual.Order, 1)
 		s.readSilence = func() time.Duration { return time.Since(hung) }
 		s.client.waiting = map[uint64]chan<- string{}
-		s.client.offer = func(in control.HostInput) error {
+		s.client.offer = func(in protocol.HostInput) error {
 			select {
 			case orders <- in.Virtual.Order:
 			default:

@@ -32,7 +32,7 @@ import (
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/vm/vmhost"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/virtual"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -59,7 +59,7 @@ type Hosting struct {
 	readSilence func() time.Duration
 
 	Local   LocalState
-	OnEvent func(*control.Event) // OnEvent, if not nil, is called when a VM on this host starts or fails.
+	OnEvent func(*protocol.Event) // OnEvent, if not nil, is called when a VM on this host starts or fails.
 
 	LocalDisks  publish.DiskManager // LocalDisks manages the retained disks of this host.
 	RemoteDisks RemoteDisks         // RemoteDisks manages the retained disks of other hosts.
@@ -86,7 +86,7 @@ type Hosting struct {
 }
 
 // New returns the Hosting of a node. offer must pass an input to the daemon's event loop.
-func New(s *survey.Survey, fenced func() bool, offer func(control.HostInput) error) *Hosting {
+func New(s *survey.Survey, fenced func() bool, offer func(protocol.HostInput) error) *Hosting {
 	heartbeat := vmhost.HeartbeatPath(s.Config.Socket)
 	return &Hosting{
 		Survey: s, fenced: fenced, client: tableClient{offer: offer, waiting: map[uint64]chan<- string{}},
@@ -134,7 +134,7 @@ func allVMs(t *virtual.Table) iter.Seq2[*virtual.Cluster, *virtual.Machine] {
 
 // tableClient holds the agreed table, and submits orders that change it.
 type tableClient struct {
-	offer func(control.HostInput) error // offer passes an input to the daemon's event loop.
+	offer func(protocol.HostInput) error // offer passes an input to the daemon's event loop.
 
 	// table is the table of the latest epoch, or nil if there has never been a virtual cluster.
 	table   atomic.Pointer[virtual.Table]
@@ -157,7 +157,7 @@ func (c *tableClient) submit(ctx context.Context, o *virtual.Order) error {
 		delete(c.waiting, id)
 		c.mu.Unlock()
 	}()
-	if err := c.offer(control.HostInput{Virtual: &control.VirtualOrder{ID: id, Order: o}}); err != nil {
+	if err := c.offer(protocol.HostInput{Virtual: &protocol.VirtualOrder{ID: id, Order: o}}); err != nil {
 		return err
 	}
 	select {
@@ -172,7 +172,7 @@ func (c *tableClient) submit(ctx context.Context, o *virtual.Order) error {
 }
 
 // CompleteOrders passes the outcomes of orders to the callers that wait for them. The event loop calls it.
-func (s *Hosting) CompleteOrders(outcomes []control.VirtualOutcome) {
+func (s *Hosting) CompleteOrders(outcomes []protocol.VirtualOutcome) {
 	c := &s.client
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
@@ -201,7 +201,7 @@ func TestNodeOutsideViewIsOutdated(t *testing.T) {
 		t.Errorf("a member's answer is marked as outdated: %+v, %v", d, err)
 	}
 	s.Host().Status.Group.Role = "left"
-	s.Now = func() control.Time { return control.MaxTime }
+	s.Now = func() rules.Time { return rules.MaxTime }
 	if d, err := s.Virtual(t.Context()); err != nil || !d.Outdated {
 		t.Errorf("got %+v, %v", d, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/view"
 )
@@ -56,22 +57,22 @@ func (s *Hosting) BridgeAddresses() (own []netip.Addr) {
 func (s *Hosting) hostAddresses(ctx context.Context, top *view.Group) (taken []netip.Addr) {
 	ctx, cancel := context.WithTimeout(ctx, survey.Timeouts[rpc.ScopeNode].All)
 	defer cancel()
-	var hosts []control.Entry
+	var hosts []rules.Entry
 	for _, g := range snapshot.Leaves(top) {
 		for i := range g.Members {
 			if name := g.Members[i].Name; slices.Contains(s.Config.Virtual.Hosts, name) {
-				hosts = append(hosts, control.Entry{Peer: s.DaemonOf(name)})
+				hosts = append(hosts, rules.Entry{Peer: s.DaemonOf(name)})
 			}
 		}
 	}
-	survey.QueryAll(hosts, func(host control.Entry) []netip.Addr {
+	survey.QueryAll(hosts, func(host rules.Entry) []netip.Addr {
 		if host.Name == s.Config.Node {
 			return s.BridgeAddresses()
 		}
 		// The addresses of hosts that may be down must be listed in the reserved setting.
 		at, _ := s.AskBridge(ctx, host.RPC)
 		return at
-	}, func(_ control.Entry, at []netip.Addr) { taken = append(taken, at...) })
+	}, func(_ rules.Entry, at []netip.Addr) { taken = append(taken, at...) })
 	slices.SortFunc(taken, netip.Addr.Compare)
 	return slices.Compact(taken)
 }

@@ -2,7 +2,7 @@ package hosting
 
 import (
 	"rollcall/cmd/internal/daemon/part"
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/view/publish"
 )
 
@@ -26,7 +26,7 @@ func (s *Hosting) addStatus(d *publish.StatusDocument) {
 }
 
 // beforePublish stores the table of a step, because a reader of the view assumes that the current table belongs to it.
-func (s *Hosting) beforePublish(out *control.HostOutput) {
+func (s *Hosting) beforePublish(out *protocol.HostOutput) {
 	if out.Virtual != nil {
 		s.SetTable(out.Virtual)
 	}
@@ -35,7 +35,7 @@ func (s *Hosting) beforePublish(out *control.HostOutput) {
 	}
 }
 
-func (s *Hosting) afterInstall(out *control.HostOutput) {
+func (s *Hosting) afterInstall(out *protocol.HostOutput) {
 	if len(out.Outcomes) > 0 {
 		s.CompleteOrders(out.Outcomes)
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/control"
+	"rollcall/control/protocol"
 	"rollcall/control/virtual"
 	"rollcall/tests/must"
 	"rollcall/view"
@@ -47,7 +47,7 @@ func TestGuestThatItsHostGivesUpGetsTimeToShutDown(t *testing.T) {
 
 func TestLostDataShowsUntilDismissed(t *testing.T) {
 	s := withRecords(t)
-	report := func(d publish.MachineDisk) (events []control.Event) {
+	report := func(d publish.MachineDisk) (events []protocol.Event) {
 		reports := diskReport(s, 1, d)
 		events = vmEvents(s.Table(), map[uint64]publish.MachineReport{}, map[uint64]publish.MachineReport{1: reports[0]}, time.Time{})
 		s.give(t, diskOrders(s.Table(), "cn001", nil, reports)...)
@@ -60,7 +60,7 @@ func TestLostDataShowsUntilDismissed(t *testing.T) {
 		t.Errorf("the first disk counts as a loss: %+v", events)
 	}
 	blank := publish.MachineDisk{VirtualDisk: publish.VirtualDisk{Serial: 2}, Ran: true, Blank: true}
-	if events := report(blank); len(events) != 1 || events[0].Kind != control.EventVMLostData || s.CountLostData()["mpi"] != 1 {
+	if events := report(blank); len(events) != 1 || events[0].Kind != protocol.EventVMLostData || s.CountLostData()["mpi"] != 1 {
 		t.Errorf("the events are %+v, and the metric is %v", events, s.CountLostData())
 	}
 	s.give(t, virtual.Order{Kind: virtual.OrderDismiss, Names: "mpi"})

@@ -13,7 +13,7 @@ import (
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/vm/image"
-	"rollcall/control"
+	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -111,14 +111,14 @@ func (s *Hosting) checkBootFilesOnHosts(ctx context.Context, top *view.Group, sp
 	defer cancel()
 	hosts, _ := s.hostsToAsk(top)
 	var problems []string
-	survey.QueryAll(hosts, func(host control.Entry) *string {
+	survey.QueryAll(hosts, func(host rules.Entry) *string {
 		problem, err := s.AskBootFiles(ctx, s.DaemonOf(host.Name).RPC, spec)
 		if err != nil || *problem == "" {
 			cancel() // The other answers no longer matter.
 			return nil
 		}
 		return problem
-	}, func(host control.Entry, problem *string) {
+	}, func(host rules.Entry, problem *string) {
 		if problem != nil {
 			problems = append(problems, fmt.Sprintf("%s (on %s, and no other host in the view can boot it either)", *problem, host.Name))
 		}

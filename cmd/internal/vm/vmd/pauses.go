@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rollcall/dataplane"
+	"rollcall/dataplane/fence"
 	"rollcall/view/publish"
 )
 
@@ -31,10 +31,10 @@ func (rec *reconciler) trackPauses(m *vm) {
 		p.FollowPauses(func(paused bool) {
 			var err error
 			if now := time.Now(); paused {
-				err = dataplane.Freeze(device, freezeLimit)
+				err = fence.Freeze(device, freezeLimit)
 				since.Store(&now)
 			} else {
-				err = dataplane.Thaw(device)
+				err = fence.Thaw(device)
 				since.Store(nil)
 			}
 			if err != nil {

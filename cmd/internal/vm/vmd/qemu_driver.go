@@ -18,7 +18,7 @@ import (
 	"rollcall/cmd/internal/vm/vmd/libvirt"
 	"rollcall/cmd/internal/vm/vmd/qemu"
 	"rollcall/cmd/internal/vm/vmhost"
-	"rollcall/dataplane"
+	"rollcall/dataplane/fence"
 )
 
 // qemuDriver runs VMs with QEMU, either directly or through libvirt.
@@ -214,7 +214,7 @@ func (e *qemuDriver) Fence(a *assignment) error {
 	if err != nil {
 		return fmt.Errorf("address of %s: %w", a.spec.Name, err)
 	}
-	f := dataplane.Fence{MAC: macOf(addr.Addr()), Address: addr.Addr()}
+	f := fence.Fence{MAC: macOf(addr.Addr()), Address: addr.Addr()}
 	e.macs.Store(a.spec.ID, f.MAC)
 	ring, err := key.Parse([]byte(a.cluster.Key))
 	if err == nil {
@@ -228,7 +228,7 @@ func (e *qemuDriver) Fence(a *assignment) error {
 		if err != nil {
 			return fmt.Errorf("incarnation %q of this host: %w", a.token.Incarnation, err)
 		}
-		f.Right = &dataplane.Right{PinDir: e.PinDir, Cluster: e.Cluster, Incarnation: incarnation, Generation: a.token.Generation}
+		f.Right = &fence.Right{PinDir: e.PinDir, Cluster: e.Cluster, Incarnation: incarnation, Generation: a.token.Generation}
 	}
 	err = f.Hang(deviceOf(a.spec.ID))
 	if f.Basic = true; err != nil && f.Right == nil && f.Hang(deviceOf(a.spec.ID)) == nil {
@@ -247,7 +247,7 @@ func macOf(addr netip.Addr) net.HardwareAddr {
 
 // Frames implements driver.
 func (e *qemuDriver) Frames(id uint64) map[string]uint64 {
-	c, err := dataplane.CountFenced(deviceOf(id))
+	c, err := fence.Count(deviceOf(id))
 	if err != nil {
 		return nil // The VM has just exited.
 	}

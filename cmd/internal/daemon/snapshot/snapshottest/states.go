@@ -9,41 +9,42 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/control"
+	"rollcall/control/protocol"
+	"rollcall/control/rules"
 	"rollcall/view"
 )
 
 // OneGroup returns the state of node cn001 in cluster tofu, which has six configured nodes. View 7 contains cn001 to
 // cn003, and the lease ends at 1000 ms. A test may modify the returned register and clock.
-func OneGroup() (*snapshot.State, *control.Register, *control.Time) {
-	r := &control.Register{
-		Keys: control.KeyIDs{0x10, 0x21}, Key: 1, Newest: 0,
-		State: control.RegisterMember, Instance: 2, Incarnation: 0xabc,
-		LeaseUntil: 1000 * control.Time(time.Millisecond), UpperUntil: control.MaxTime,
-		Committed: control.Commit{Seq: 7, Members: control.Of(0, 1, 2)}, Accepted: control.Proposal{Seq: 8, New: control.Of(0, 1, 2, 3)},
+func OneGroup() (*snapshot.State, *rules.Register, *rules.Time) {
+	r := &rules.Register{
+		Keys: rules.KeyIDs{0x10, 0x21}, Key: 1, Newest: 0,
+		State: rules.RegisterMember, Instance: 2, Incarnation: 0xabc,
+		LeaseUntil: 1000 * rules.Time(time.Millisecond), UpperUntil: rules.MaxTime,
+		Committed: rules.Commit{Seq: 7, Members: rules.Of(0, 1, 2)}, Accepted: rules.Proposal{Seq: 8, New: rules.Of(0, 1, 2, 3)},
 	}
-	now := control.Time(900 * time.Millisecond)
+	now := rules.Time(900 * time.Millisecond)
 	b := &snapshot.State{
 		Config: &config.Config{
 			Cluster: "tofu", Node: "cn001", StateDir: "/nonexistent", Founders: []string{"cn001"}, File: "f",
 			Groups: []config.Group{{ID: 4, Nodes: []string{"cn001", "cn002", "cn003", "cn004", "cn005", "cn006"}}},
 		},
-		Register: func() control.Register { return *r }, Now: func() control.Time { return now },
+		Register: func() rules.Register { return *r }, Now: func() rules.Time { return now },
 	}
-	seat := func(slot uint16, name string) control.Entry {
-		return control.Entry{Slot: slot, Peer: control.Peer{Name: name, Incarnation: uint64(slot) + 1, RPC: "x:1"}}
+	seat := func(slot uint16, name string) rules.Entry {
+		return rules.Entry{Slot: slot, Peer: rules.Peer{Name: name, Incarnation: uint64(slot) + 1, RPC: "x:1"}}
 	}
-	seen := &snapshot.Host{At: now, Register: *r, Status: control.HostStatus{Group: control.Status{
+	seen := &snapshot.Host{At: now, Register: *r, Status: protocol.HostStatus{Group: protocol.Status{
 		Role: "leader", Instance: 2, Leader: "cn001",
-		Roster: &control.Roster{Seats: []control.Entry{seat(0, "cn001"), seat(1, "cn002"), seat(2, "cn003"), seat(3, "cn004"), seat(4, "cn005")}},
-		Past:   []control.Past{{Name: "cn005", State: view.Left}},
+		Roster: &rules.Roster{Seats: []rules.Entry{seat(0, "cn001"), seat(1, "cn002"), seat(2, "cn003"), seat(3, "cn004"), seat(4, "cn005")}},
+		Past:   []protocol.Past{{Name: "cn005", State: view.Left}},
 	}}}
 	seen.Status.Group.States[1] = view.Stale
 	seen.Status.Group.States[2] = view.Suspect
 	seen.Asking.Round = 20
 	seen.Members = []snapshot.Member{{
-		Slot: 2, Round: 15, Keys: control.KeyIDs{0x10, 0x21}, Wire: [2]int{1, 2},
-		EchoAt: 800 * control.Time(time.Millisecond), DaemonAgeMS: control.NoAgent,
+		Slot: 2, Round: 15, Keys: rules.KeyIDs{0x10, 0x21}, Wire: [2]int{1, 2},
+		EchoAt: 800 * rules.Time(time.Millisecond), DaemonAgeMS: rules.NoAgent,
 	}}
 	b.SetHost(seen)
 	v := &view.View{Cluster: "tofu", Instance: 2, Group: 4, Epoch: 7, Leader: "cn001"}
@@ -80,16 +81,16 @@ func TwoGroups() *snapshot.State {
 
 // MakeVoter makes the node of TwoGroups a voter at level 1.
 func MakeVoter(b *snapshot.State) {
-	above := &b.Host().Status.Places[control.SeatAt(1)]
-	above.Roster = &control.Roster{Seats: []control.Entry{
-		{Slot: 4, Peer: control.Peer{Name: "cn002", RPC: "cn002:1"}},
-		{Slot: 5, Peer: control.Peer{Name: "dn001", RPC: "dn001:1"}},
-		{Slot: 6, Peer: control.Peer{Name: "en001", RPC: "never"}}, // Group 6 is no longer in the view.
-		{Slot: control.FirstSeat, Peer: control.Peer{Name: "cn001", RPC: "never"}},
-		{Slot: control.FirstSeat + 1, Peer: control.Peer{Name: "dn003", RPC: "dn003:1"}},
-		{Slot: control.FirstSeat + 2, Peer: control.Peer{Name: "en001", RPC: "never"}},
+	above := &b.Host().Status.Places[rules.SeatAt(1)]
+	above.Roster = &rules.Roster{Seats: []rules.Entry{
+		{Slot: 4, Peer: rules.Peer{Name: "cn002", RPC: "cn002:1"}},
+		{Slot: 5, Peer: rules.Peer{Name: "dn001", RPC: "dn001:1"}},
+		{Slot: 6, Peer: rules.Peer{Name: "en001", RPC: "never"}}, // Group 6 is no longer in the view.
+		{Slot: rules.FirstSeat, Peer: rules.Peer{Name: "cn001", RPC: "never"}},
+		{Slot: rules.FirstSeat + 1, Peer: rules.Peer{Name: "dn003", RPC: "dn003:1"}},
+		{Slot: rules.FirstSeat + 2, Peer: rules.Peer{Name: "en001", RPC: "never"}},
 	}}
-	above.Members, above.Leader = control.Of(4, 5, control.FirstSeat, control.FirstSeat+1), "dn003"
+	above.Members, above.Leader = rules.Of(4, 5, rules.FirstSeat, rules.FirstSeat+1), "dn003"
 }
 
 // ThreeGroups returns the state of a node in a cluster with three groups of two nodes, a1 to c2. Nodes b2 and c2 left
@@ -97,7 +98,7 @@ func MakeVoter(b *snapshot.State) {
 func ThreeGroups(node string, above bool) *snapshot.State {
 	b := &snapshot.State{
 		Config:   &config.Config{Node: node, StateDir: "/nonexistent", Groups: make([]config.Group, 3)},
-		Register: func() (r control.Register) { return r },
+		Register: func() (r rules.Register) { return r },
 	}
 	content := func(epoch uint64, names ...string) *view.ClusterView {
 		var below []*view.Group
@@ -118,18 +119,18 @@ func ThreeGroups(node string, above bool) *snapshot.State {
 	b.Epochs.Add(content(8, "a1", "a2", "b1", "c1"))
 	b.Epochs.Add(content(9, "a1", "a2", "b1", "c1"))
 
-	roster := func(names ...string) (r *control.Roster, members control.Bitmap) {
-		r = &control.Roster{}
+	roster := func(names ...string) (r *rules.Roster, members rules.Bitmap) {
+		r = &rules.Roster{}
 		for slot, name := range names {
-			r.Seats = append(r.Seats, control.Entry{Slot: uint16(slot), Peer: control.Peer{Name: name, RPC: name + ":1"}})
+			r.Seats = append(r.Seats, rules.Entry{Slot: uint16(slot), Peer: rules.Peer{Name: name, RPC: name + ":1"}})
 			members.Set(uint16(slot))
 		}
 		return r, members
 	}
-	seen := &snapshot.Host{Status: control.HostStatus{Group: control.Status{Leader: "a1"}}}
+	seen := &snapshot.Host{Status: protocol.HostStatus{Group: protocol.Status{Leader: "a1"}}}
 	seen.Status.Group.Roster, seen.Status.Group.Members = roster("a1", "a2")
 	if above {
-		at := seen.Status.At(control.LeaderAt(1))
+		at := seen.Status.At(rules.LeaderAt(1))
 		at.Roster, at.Members = roster("a1", "b1", "c1")
 	}
 	b.SetHost(seen)

@@ -14,7 +14,7 @@ import (
 
 // Options describes a VM. Relative paths refer to the VM's directory, and Start gives those files to User.
 type Options struct {
-	Name string // Name must satisfy control.ValidName.
+	Name string // Name must satisfy rules.ValidName.
 	// User is the UID and GID under which QEMU runs. It must be dedicated to this VM, because the guest is untrusted.
 	User      uint32
 	Kernel    string // Kernel is a world-readable kernel to boot. If it is empty, the disk's boot loader runs.

@@ -2,7 +2,7 @@ package protocol
 
 import (
 	"rollcall/control/awaiting"
-	"rollcall/control/internal/record"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 	"rollcall/view"
 )

@@ -1,7 +1,7 @@
 package protocol
 
 import (
-	"rollcall/control/internal/record"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/view"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"rollcall/control/awaiting"
-	"rollcall/control/internal/record"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 	"rollcall/control/virtual"
 )

@@ -3,7 +3,7 @@ package protocol
 import (
 	"time"
 
-	"rollcall/control/internal/record"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 	"rollcall/control/virtual"
 	"rollcall/view"

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"rollcall/control/internal/fixture"
-	"rollcall/control/internal/record"
+	"rollcall/control/record"
 	"rollcall/control/rules"
 )
 
