@@ -102,14 +102,14 @@ func (s *State) UnmarshalJSON(b []byte) error {
 // Identity identifies one member of a view. All nodes agree on it.
 type Identity struct {
 	// Name is the node's name, which is unique in the cluster.
-	Name string
+	Name string `json:"Name"`
 	// Group is the number of the node's group.
-	Group uint16
+	Group uint16 `json:"Group"`
 	// Slot is the node's index within its group, from 0 to 255. It can be reused after the node is removed.
-	Slot uint16
+	Slot uint16 `json:"Slot"`
 	// Incarnation changes whenever the node rejoins, even after a short network outage. Restarting the daemon does not
 	// change it. Use Boot or Rebooted to detect a reboot.
-	Incarnation uint64
+	Incarnation uint64 `json:"Incarnation"`
 }
 
 // View is the membership of a cluster in one epoch. All fields except Leader are agreed: two nodes never install

@@ -29,73 +29,76 @@ const HeldRosters = 4
 // Ballot belongs to the leader that announced the decision, and its generation is that of the view. Digest and Roster
 // are zero if the register learned of the decision without having accepted the proposal.
 type Commit struct {
-	Ballot  Ballot
-	Seq     uint64
-	Digest  uint64
-	Roster  uint64
-	Members Bitmap
+	Ballot  Ballot `layout:"Ballot"`
+	Seq     uint64 `layout:"Seq"`
+	Digest  uint64 `layout:"Digest"`
+	Roster  uint64 `layout:"Roster"`
+	Members Bitmap `layout:"Members"`
 }
 
 // Echoed records the round and the send time of a heartbeat reply.
 type Echoed struct {
-	Round uint64
-	At    Time
+	Round uint64 `layout:"Round"`
+	At    Time   `layout:"At"`
 }
 
 // Register is a member's Paxos acceptor state for one group, together with its lease. It has the layout of struct
 // rc_group in bpf/state/maps.h. The kernel data plane keeps it in a BPF map, and the socket data plane and the
 // simulators keep it in ordinary memory. It is never written to disk. Receive is the specification that the C code must
 // match.
+//
+// The layout tags name the fields in the socket data plane's register file, through which the next daemon takes over
+// the register. A field whose tag has changed would lose its value at an upgrade.
 type Register struct {
-	Version     uint32 // a sequence lock that is odd during a write; used only in the kernel
-	State       RegisterState
-	Cluster     uint64
-	Incarnation uint64
-	Instance    uint32
-	Group       uint16
-	Slot        uint16
-	Level       uint8
-	Key         uint8 // the index of the key that signs this node's requests
-	Newest      uint8 // the index of the newest key in this host's key file
+	Version     uint32        `layout:"Version"` // a sequence lock that is odd during a write; used only in the kernel
+	State       RegisterState `layout:"State"`
+	Cluster     uint64        `layout:"Cluster"`
+	Incarnation uint64        `layout:"Incarnation"`
+	Instance    uint32        `layout:"Instance"`
+	Group       uint16        `layout:"Group"`
+	Slot        uint16        `layout:"Slot"`
+	Level       uint8         `layout:"Level"`
+	Key         uint8         `layout:"Key"`    // the index of the key that signs this node's requests
+	Newest      uint8         `layout:"Newest"` // the index of the newest key in this host's key file
 	_           [5]uint8
-	Keys        KeyIDs              // the IDs of the keys that the host holds
-	Rosters     [HeldRosters]uint64 // the roster versions that the daemon holds, newest first
+	Keys        KeyIDs              `layout:"Keys"`    // the IDs of the keys that the host holds
+	Rosters     [HeldRosters]uint64 `layout:"Rosters"` // the roster versions that the daemon holds, newest first
 
 	// Promised is the highest ballot that the register has promised. It never decreases within an incarnation, and the
 	// register votes for no proposal of a lower ballot.
-	Promised Ballot
+	Promised Ballot `layout:"Promised"`
 	// Accepted is the last proposal for which the register has voted. Its ballot never exceeds Promised.
-	Accepted Proposal
+	Accepted Proposal `layout:"Accepted"`
 	// Committed is the newest view that is known to be decided. Its number never decreases within a generation.
-	Committed   Commit
-	Epoch       uint64 // the cluster's epoch according to the last heartbeat
-	EpochDigest uint64 // the digest of that epoch; 0 if unknown
+	Committed   Commit `layout:"Committed"`
+	Epoch       uint64 `layout:"Epoch"`       // the cluster's epoch according to the last heartbeat
+	EpochDigest uint64 `layout:"EpochDigest"` // the digest of that epoch; 0 if unknown
 
-	BeatBallot Ballot // the ballot of the last accepted heartbeat
-	BeatRound  uint64
-	BeatAt     Time             // the arrival time of that heartbeat; zero before the first
-	BeatRails  [RailsMax]uint64 // the last round that arrived on each rail
-	Echoed     [2]Echoed        // the last two replies under BeatBallot, newest first
+	BeatBallot Ballot           `layout:"BeatBallot"` // the ballot of the last accepted heartbeat
+	BeatRound  uint64           `layout:"BeatRound"`
+	BeatAt     Time             `layout:"BeatAt"`    // the arrival time of that heartbeat; zero before the first
+	BeatRails  [RailsMax]uint64 `layout:"BeatRails"` // the last round that arrived on each rail
+	Echoed     [2]Echoed        `layout:"Echoed"`    // the last two replies under BeatBallot, newest first
 	// LeaseUntil is when the lease ends. It counts from a reply that the leader has acknowledged, so it passes before a
 	// view without this node is decided (G4).
-	LeaseUntil Time
-	UpperUntil Time   // the expiry time of the upper lease; MaxTime if no level is above
-	Below      Report // the report on the child group that this member leads, sent in its replies
+	LeaseUntil Time   `layout:"LeaseUntil"`
+	UpperUntil Time   `layout:"UpperUntil"` // the expiry time of the upper lease; MaxTime if no level is above
+	Below      Report `layout:"Below"`      // the report on the child group that this member leads, sent in its replies
 
-	IntervalUS uint32 // the interval from the last heartbeat, which also sets LeaseUS and Rounds
-	LeaseUS    uint32
-	Rounds     uint32
-	SilenceUS  uint32 // the gap between the last two heartbeats
-	Heard      Bitmap // the members whose replies the leader received in the last two rounds
-	Stale      Bitmap // the members that the leader considers stale or frozen
-	Accused    Bitmap // the members that the final heartbeat accused, if Away is 1
-	Away       uint32 // 1 if the leader resigned with the last heartbeat (FlagAway)
-	Frozen     uint32 // 1 if the members in Stale but not in Heard are frozen (FlagFrozen)
+	IntervalUS uint32 `layout:"IntervalUS"` // the interval from the last heartbeat, which also sets LeaseUS and Rounds
+	LeaseUS    uint32 `layout:"LeaseUS"`
+	Rounds     uint32 `layout:"Rounds"`
+	SilenceUS  uint32 `layout:"SilenceUS"` // the gap between the last two heartbeats
+	Heard      Bitmap `layout:"Heard"`     // the members whose replies the leader received in the last two rounds
+	Stale      Bitmap `layout:"Stale"`     // the members that the leader considers stale or frozen
+	Accused    Bitmap `layout:"Accused"`   // the members that the final heartbeat accused, if Away is 1
+	Away       uint32 `layout:"Away"`      // 1 if the leader resigned with the last heartbeat (FlagAway)
+	Frozen     uint32 `layout:"Frozen"`    // 1 if the members in Stale but not in Heard are frozen (FlagFrozen)
 
-	AgentAt Time   // the daemon's last liveness stamp; only the daemon writes it
-	Health  uint32 // the value from DaemonHealth; only the daemon writes it
+	AgentAt Time   `layout:"AgentAt"` // the daemon's last liveness stamp; only the daemon writes it
+	Health  uint32 `layout:"Health"`  // the value from DaemonHealth; only the daemon writes it
 
-	Orphaned uint32 // 1 if the daemon had exited when the last frame arrived; the data plane sets it
+	Orphaned uint32 `layout:"Orphaned"` // 1 if the daemon had exited when the last frame arrived; the data plane sets it
 }
 
 // MaxTime is later than every other time.

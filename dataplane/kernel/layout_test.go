@@ -2,6 +2,7 @@ package kernel
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -75,7 +76,7 @@ func fieldsOfGo(typ reflect.Type, prefix string, base uint32) (fields []sharedFi
 		if f.Name == "_" {
 			continue
 		}
-		name, at := prefix+normalize(f.Name), base+uint32(f.Offset)
+		name, at := prefix+normalize(cmp.Or(f.Tag.Get("layout"), f.Name)), base+uint32(f.Offset)
 		if f.Type == reflect.TypeFor[rules.Asking]() { // C declares these fields directly in the enclosing struct.
 			fields = append(fields, fieldsOfGo(f.Type, prefix, at)...)
 			continue

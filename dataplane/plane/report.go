@@ -68,24 +68,24 @@ func DescribeRail(opt *Options, rail int, link Link) OnRail {
 
 // Pacing describes what triggers a leader's heartbeats, and how accurate the kernel's clock is.
 type Pacing struct {
-	Pacer    string        // kernel | thread
-	Refused  string        // why the kernel's clock is not used
-	Ticking  bool          // true while the clock runs, which it does only on a leader
-	CPU      int           // the CPU of the last tick or of the thread's last heartbeat, or -1
-	Ticks    uint64        // the total number of ticks
-	Interval time.Duration // the time between ticks
-	Late     time.Duration // how much the last gap between ticks exceeded Interval
-	Latest   time.Duration // the maximum of Late since the clock started
-	Lost     uint64        // the number of lost clock frames that this daemon replaced
-	Levels   []PacedLevel  // the levels that this node leads
+	Pacer    string        `json:"Pacer"`    // kernel | thread
+	Refused  string        `json:"Refused"`  // why the kernel's clock is not used
+	Ticking  bool          `json:"Ticking"`  // true while the clock runs, which it does only on a leader
+	CPU      int           `json:"CPU"`      // the CPU of the last tick or of the thread's last heartbeat, or -1
+	Ticks    uint64        `json:"Ticks"`    // the total number of ticks
+	Interval time.Duration `json:"Interval"` // the time between ticks
+	Late     time.Duration `json:"Late"`     // how much the last gap between ticks exceeded Interval
+	Latest   time.Duration `json:"Latest"`   // the maximum of Late since the clock started
+	Lost     uint64        `json:"Lost"`     // the number of lost clock frames that this daemon replaced
+	Levels   []PacedLevel  `json:"Levels"`   // the levels that this node leads
 }
 
 // PacedLevel counts the heartbeats sent at one level, over all periods in which this node led it.
 type PacedLevel struct {
-	Level    uint8
-	Interval time.Duration
-	Kernel   uint64 // sent by the kernel's clock since the register was created
-	Thread   uint64 // sent by the thread since the daemon started
+	Level    uint8         `json:"Level"`
+	Interval time.Duration `json:"Interval"`
+	Kernel   uint64        `json:"Kernel"` // sent by the kernel's clock since the register was created
+	Thread   uint64        `json:"Thread"` // sent by the thread since the daemon started
 }
 
 // ByConfiguration is the value of Pacing.Refused if the options select PacerThread.

@@ -137,7 +137,7 @@ type fileHeader struct {
 	Cluster string       `json:"cluster"`
 	Places  int          `json:"places"`
 	Size    int          `json:"size"`
-	Fields  plane.Layout `json:"fields"` // keyed by the field names of rules.Register
+	Fields  plane.Layout `json:"fields"` // keyed by the layout tags of rules.Register
 }
 
 const (
@@ -155,14 +155,16 @@ func currentHeader(cluster string) fileHeader {
 	return h
 }
 
+// describe adds the fields of the struct t, which begins at the offset base of a register.
 func (h *fileHeader) describe(t reflect.Type, prefix string, base uintptr) {
-	for i := range t.NumField() {
-		switch f := t.Field(i); {
+	for f := range t.Fields() {
+		name := prefix + f.Tag.Get("layout")
+		switch {
 		case f.Name == "_":
 		case f.Type.Kind() == reflect.Struct:
-			h.describe(f.Type, prefix+f.Name+".", base+f.Offset)
+			h.describe(f.Type, name+".", base+f.Offset)
 		default:
-			h.Fields[prefix+f.Name] = [2]uint32{uint32(base + f.Offset), uint32(f.Type.Size())}
+			h.Fields[name] = [2]uint32{uint32(base + f.Offset), uint32(f.Type.Size())}
 		}
 	}
 }

@@ -2,6 +2,7 @@ package socket
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 
 	"rollcall/control/rules"
@@ -283,5 +285,19 @@ func TestRegisterFileCreationIsRetried(t *testing.T) {
 	planetest.DescribedAs(t, s, "the end of the warning", func(d *plane.Description) bool { return len(d.Warnings) == 0 })
 	if _, again, _ := mustOpen(t, afterKill(t, opt)); again.Incarnation != r.Incarnation {
 		t.Errorf("incarnation %x, was %x", again.Incarnation, r.Incarnation)
+	}
+}
+
+// TestFieldsKeepTheirStoredNames compares the layout with the first line of a register file that release 0.8 wrote.
+// Layout.Carry skips a name that it does not know, so a renamed field would be zero after an upgrade.
+func TestFieldsKeepTheirStoredNames(t *testing.T) {
+	text, err := os.ReadFile("testdata/header-0.8.json")
+	must.Do(t, err)
+	var released fileHeader
+	must.Do(t, json.Unmarshal(text, &released))
+	current := currentHeader(released.Cluster)
+	current.Boot = released.Boot
+	if diff := cmp.Diff(released, current); diff != "" {
+		t.Errorf("header (-0.8 +current):\n%s", diff)
 	}
 }

@@ -4,6 +4,7 @@
 //   - Membership imports none of the three parts that build on it, and those do not import each other (parts.go).
 //   - The protocol packages are deterministic and have no side effects (purity.go).
 //   - The protocol does not grow (protocol_size.go).
+//   - Each field that is encoded in JSON has an explicit name (field_names.go).
 //   - The public packages stay compatible with all releases (released.go, flatten.go).
 //   - C enums match their Go counterparts, C files have a license line, and BPF map names fit the kernel's limit
 //     (bpf.go).

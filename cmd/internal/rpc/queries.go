@@ -151,15 +151,16 @@ type MemberTimes struct {
 // Gone describes a former member.
 type Gone struct {
 	view.Identity
-	At   int64
-	Left bool // whether the node left gracefully
+	At   int64 `json:"At"`
+	Left bool  `json:"Left"` // whether the node left gracefully
 }
 
 // Presumption is the form in which daemons exchange and store a snapshot.Presumption, with the nodes to which it applies.
 type Presumption struct {
-	Seen, Until int64
-	Booting     bool
-	Nodes       []Gone
+	Seen    int64  `json:"Seen"`
+	Until   int64  `json:"Until"`
+	Booting bool   `json:"Booting"`
+	Nodes   []Gone `json:"Nodes"`
 }
 
 // QueryMemberTimes asks a peer for the times at which nodes joined and left.

@@ -23,20 +23,20 @@ const runnerName = "rollcalld-hooks"
 
 // job asks the runner to run the programs for one change, sequentially. The runner sends one report per program.
 type job struct {
-	Programs []string
-	Change   *Change
-	Groups   groupNames // the groups that changed since the previous job of the same runner
-	Socket   string
-	Timeout  time.Duration // the time limit for each program
+	Programs []string      `json:"Programs"`
+	Change   *Change       `json:"Change"`
+	Groups   groupNames    `json:"Groups"` // the groups that changed since the previous job of the same runner
+	Socket   string        `json:"Socket"`
+	Timeout  time.Duration `json:"Timeout"` // the time limit for each program
 
 	top *view.Group // in the daemon, the state of the whole cluster; nil if there is no view
 }
 
 type report struct {
-	Program string
-	Failure string // empty if the program exited with status 0
-	Output  string // the start of its standard output and standard error
-	Took    time.Duration
+	Program string        `json:"Program"`
+	Failure string        `json:"Failure"` // empty if the program exited with status 0
+	Output  string        `json:"Output"`  // the start of its standard output and standard error
+	Took    time.Duration `json:"Took"`
 }
 
 const (

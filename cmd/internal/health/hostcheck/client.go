@@ -26,19 +26,19 @@ const serviceVariable = "ROLLCALL_CHECK_SOCKET"
 // replies are JSON. During an upgrade, the two sides can belong to different releases.
 type request struct {
 	check
-	List     string `json:",omitempty"` // List is Options.Programs for the kinds Start and Program.
-	CPUs     string `json:",omitempty"` // CPUs lists the CPUs on which the daemon runs.
-	LockFile string `json:",omitempty"`
+	List     string `json:"List,omitempty"` // List is Options.Programs for the kinds Start and Program.
+	CPUs     string `json:"CPUs,omitempty"` // CPUs lists the CPUs on which the daemon runs.
+	LockFile string `json:"LockFile,omitempty"`
 }
 
 // reply is the result of a check, unless PID is set. A worker sends such a notice when it starts, and before it kills a
 // program, which may never die.
 type reply struct {
-	PID    int    `json:",omitempty"`
-	Output string `json:",omitempty"` // Output is the last line of the program that is being killed.
+	PID    int    `json:"PID,omitempty"`
+	Output string `json:"Output,omitempty"` // Output is the last line of the program that is being killed.
 
-	Error   string `json:",omitempty"` // Error is empty if the check passed.
-	Removed bool   `json:",omitempty"` // Removed is true if the program was deleted since the last listing.
+	Error   string `json:"Error,omitempty"`   // Error is empty if the check passed.
+	Removed bool   `json:"Removed,omitempty"` // Removed is true if the program was deleted since the last listing.
 	listing
 }
 

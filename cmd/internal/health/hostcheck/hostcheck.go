@@ -84,8 +84,8 @@ func OptionsOf(c *config.Config) Options {
 
 // check identifies a check.
 type check struct {
-	Kind Kind
-	Name string
+	Kind Kind   `json:"Kind"`
+	Name string `json:"Name"`
 }
 
 var (

@@ -24,9 +24,9 @@ var backupName = regexp.MustCompile(`(?i)^#|\.ucf-|\.(bak|orig|old|save|rej|swp|
 // listing is the content of Options.Programs.
 type listing struct {
 	// Programs lists the checks. It includes programs that cannot run, because their checks must fail.
-	Programs []string          `json:",omitempty"`
-	Skipped  string            `json:",omitempty"` // Skipped explains why Programs is incomplete.
-	Ignored  map[string]string `json:",omitempty"` // Ignored maps each file that is not a check to the reason.
+	Programs []string          `json:"Programs,omitempty"`
+	Skipped  string            `json:"Skipped,omitempty"` // Skipped explains why Programs is incomplete.
+	Ignored  map[string]string `json:"Ignored,omitempty"` // Ignored maps each file that is not a check to the reason.
 }
 
 // listPrograms lists the program at path, or the programs in that directory.

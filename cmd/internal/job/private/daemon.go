@@ -197,8 +197,9 @@ func awaitStoredVoters(ctx context.Context, dir string, wanted func() int) bool 
 // the founder's record does not show that.
 func storedVoters(dir string) int {
 	var record struct {
-		Voters, Anchor []struct{}
-		Settled        bool
+		Voters  []struct{} `json:"voters"`
+		Anchor  []struct{} `json:"anchor"`
+		Settled bool       `json:"settled"`
 	}
 	text, err := os.ReadFile(filepath.Join(dir, recordName))
 	if err != nil || json.Unmarshal(text, &record) != nil {

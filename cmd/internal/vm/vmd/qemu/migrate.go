@@ -31,9 +31,11 @@ func (m *Machine) Hardware(ctx context.Context) (Hardware, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	var (
-		kind   string
-		cpus   []struct{}
-		kvm    struct{ Enabled bool }
+		kind string
+		cpus []struct{}
+		kvm  struct {
+			Enabled bool `json:"enabled"`
+		}
 		memory struct {
 			Bytes uint64 `json:"base-memory"`
 		}
@@ -106,7 +108,7 @@ func (m *Machine) activateDisks(ctx context.Context) (err error) {
 			Node     string `json:"node-name"`
 			File     string `json:"file"`
 			ReadOnly bool   `json:"ro"`
-		}
+		} `json:"inserted"`
 	}
 	if err := m.monitor.do(ctx, "query-block", nil, &disks); err != nil || len(disks) == 0 {
 		return err
@@ -166,9 +168,11 @@ type migrationStatus struct {
 	Why      string `json:"error-desc"`
 	Throttle int    `json:"cpu-throttle-percentage"`
 	RAM      struct {
-		Transferred, Remaining, Total uint64
-		Rounds                        int `json:"dirty-sync-count"`
-	}
+		Transferred uint64 `json:"transferred"`
+		Remaining   uint64 `json:"remaining"`
+		Total       uint64 `json:"total"`
+		Rounds      int    `json:"dirty-sync-count"`
+	} `json:"ram"`
 }
 
 func (s *migrationStatus) hasEnded() bool {

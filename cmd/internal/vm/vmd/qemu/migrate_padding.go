@@ -46,7 +46,11 @@ var installedVersion = sync.OnceValue(func() (major int) {
 func (m *Machine) losesWrites(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	var version struct{ QEMU struct{ Major int } }
+	var version struct {
+		QEMU struct {
+			Major int `json:"major"`
+		} `json:"qemu"`
+	}
 	h, err := m.Hardware(ctx)
 	if err == nil {
 		err = m.monitor.do(ctx, "query-version", nil, &version)
