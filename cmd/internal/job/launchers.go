@@ -180,7 +180,7 @@ func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, sender p
 		return false
 	case sender == proctree.OutsideSender: // The job's owner has asked for the end, as with scancel --full.
 		l.hasEnded = true
-	case run.isWarned: // The script must get the chance to submit its successor.
+	case run.isWarned && l.isRestart: // The script must get the chance to submit its successor.
 		l.hasUnclear = true
 	case wasEnded && !run.isOverdue && !l.isRestart: // That is no proof of a failure, so the job can wait for its node.
 	default:

@@ -189,6 +189,31 @@ func TestFirstStartIsJudgedByLaunchersDuringOutage(t *testing.T) {
 	}
 }
 
+// TestFirstStartMayPassOnWarningDuringOutage has a launcher that answers SIGUSR1 by exiting with 0. A script that has
+// then submitted its successor must not run again, but one whose own watchdog has sent the signal must.
+func TestFirstStartMayPassOnWarningDuringOutage(t *testing.T) {
+	const script = `trap 'kill -USR1 $!' USR1
+		(exec -a srun sh -c 'trap "exit 0" USR1; : >ready; while :; do sleep 0.01; done') & until wait; do :; done`
+	for name, isWarned := range map[string]bool{"warning": true, "watchdog": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Chdir(t.TempDir())
+			w := startScript(t, script)
+			w.launchers = newLauncherWatch()
+			w.tree.Trace(w.launchers)
+			defer w.tree.Untrace()
+			if isWarned {
+				w.forward(syscall.SIGUSR1)
+			} else {
+				w.tree.Forward(syscall.SIGUSR1)
+			}
+			must.Await(t, time.Minute, "the script has exited", func() bool { w.tree.Reap(); return w.tree.Exited })
+			if isAffected, _ := w.launchers.judge(nodeStates{"n1": true, "n2": false}); isAffected == isWarned || w.tree.Status != 0 {
+				t.Errorf("the script has the status %d, and would run again: %t", w.tree.Status, isAffected)
+			}
+		})
+	}
+}
+
 // TestRestartThatItsOwnerEndsHasNotFailed guards a job that scancel --full --signal=TERM stops from being requeued.
 func TestRestartThatItsOwnerEndsHasNotFailed(t *testing.T) {
 	l := newLauncherWatch()

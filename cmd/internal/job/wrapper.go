@@ -189,8 +189,8 @@ func (w *wrapper) forward(s syscall.Signal) {
 func (w *wrapper) noteWarning(s syscall.Signal) {
 	if w.trial != nil {
 		w.trial.isWarned = true
-		w.trial.launchers.noteWarning()
 	}
+	w.launchers.noteWarning()
 	if w.Script && w.config.IsBatchJob && w.tree != nil && w.tree.Exited && !proctree.WasIgnored(s) {
 		w.doubt.Store(new("the wrapper got a warning signal before the script had restarted"))
 	}
