@@ -258,6 +258,50 @@ func TestRequeueBlamesNoHealthyNode(t *testing.T) {
 	}
 }
 
+// TestGuardNamesOnlyMissingLauncherAfterRequeue lets a guard learn of a requeue from the scheduler. Its launcher runs on
+// the node b.
+func TestGuardNamesOnlyMissingLauncherAfterRequeue(t *testing.T) {
+	type outcome struct {
+		Messages []string
+		Ends     bool
+	}
+	requeued := outcome{[]string{"the scheduler has requeued the job; ending this run"}, true}
+	lost := outcome{[]string{"lost b: the scheduler has removed it from the job; stopping the job's processes here"}, true}
+	for name, c := range map[string]struct {
+		view     []uint64 // view is the last valid view, or nil if there was none.
+		finding  Finding
+		hasLease bool
+		want     outcome
+	}{
+		"in the view":             {[]uint64{1, 1, 1}, Silent, true, requeued},
+		"missing":                 {[]uint64{1, 0, 1}, Silent, true, lost},
+		"missing, but answers":    {[]uint64{1, 0, 1}, Reachable, true, requeued},
+		"in an expired view":      {[]uint64{1, 1, 1}, Silent, false, requeued},
+		"missing in expired view": {[]uint64{1, 0, 1}, Silent, false, lost},
+		"no view":                 {nil, Silent, false, requeued},
+	} {
+		t.Run(name, func(t *testing.T) {
+			config := newBench(Guard).Config
+			config.Scheduled = true
+			b := &bench{Machine: New(config, 0), registry: NewRegistry(config), valid: c.view != nil, finding: c.finding}
+			b.show(c.view...)
+			b.run(time.Second)
+			b.run(time.Second)
+			b.valid = c.hasLease
+			b.run(time.Second)
+			b.in.Allocation = &Allocation{AskedAt: b.in.Now, Removed: []int{config.Outer}, WasRequeued: true}
+			out := b.run(time.Second)
+			got := outcome{Ends: out.Terminate || out.Kill}
+			for _, e := range b.events {
+				got.Messages = append(got.Messages, e.Message)
+			}
+			if diff := cmp.Diff(c.want, got); diff != "" {
+				t.Errorf("(-want +got):\n%s", diff)
+			}
+		})
+	}
+}
+
 // TestFirstStartLeavesOutRemovedNodes starts a launcher late in a job that has already lost its second node.
 func TestFirstStartLeavesOutRemovedNodes(t *testing.T) {
 	for minNodes, want := range map[int][]int{2: {0, 2}, 3: nil} {

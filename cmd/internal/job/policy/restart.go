@@ -49,14 +49,16 @@ func (m *Machine) remove(nodes []int) {
 	}
 }
 
-// loseHealthyNodes marks the nodes that a requeue has taken as lost if they still answer. It reports only the requeue,
-// so that the job's record does not name them as failed.
+// loseHealthyNodes marks the nodes that a requeue has taken as lost if they still answer, or if no valid view lacks
+// them. It reports only the requeue, so that the job's record does not name them as failed.
 func (m *Machine) loseHealthyNodes(nodes []int) {
 	const why = "the scheduler has requeued the job"
 	isNew := false
 	for _, i := range nodes {
 		n := &m.nodes[i]
-		if n.needed && !isLost(n) && (i == m.Self || m.isReachable(n) && n.finding != Silent) {
+		wasNeverMissed := n.absentSince == never // A wrapper that has had no valid view knows nothing against the node.
+		isHealthy := i == m.Self || wasNeverMissed || (m.isReachable(n) && n.finding != Silent)
+		if n.needed && !isLost(n) && isHealthy {
 			n.loss, m.lostAt, isNew = why, m.now, true
 		}
 	}
