@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/job"
+	"rollcall/cmd/internal/job/guard"
 	"rollcall/view"
 )
 
@@ -64,7 +65,7 @@ const jobExamples = `  eval "$(rollcall run --script --restart 3 --min-nodes 2)"
 // guardCommand returns the command through which rollcall run starts its guards. It is not meant for users.
 func (a *app) guardCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:   job.GuardCommand + " MODE",
+		Use:   guard.Command + " MODE",
 		Short: "Pause and end the ranks of a job on this node, on behalf of rollcall run",
 		Long: `Pause and end the ranks of a job on this node. Only rollcall run starts this command, and passes
 the job to it in the environment.`,
@@ -72,7 +73,7 @@ the job to it in the environment.`,
 		Hidden:  true,
 		Args:    exactly(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return job.Guard(args[0], job.Options{Socket: a.socket, Getenv: a.getenv, Stderr: a.stderr})
+			return guard.Run(args[0], guard.Options{Socket: a.socket, Getenv: a.getenv, Stderr: a.stderr})
 		},
 	}
 }

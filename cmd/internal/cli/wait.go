@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/cmd/internal/job"
+	"rollcall/cmd/internal/job/loss"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -65,7 +65,7 @@ func (a *app) waitLost(ctx context.Context, nodes []string, anyNode bool) error 
 	ctx, cancel := a.withOptionalTimeout(ctx)
 	defer cancel()
 	var lost []string
-	w, err := job.WatchLosses(ctx, job.Options{Nodes: nodes, Socket: a.socket})
+	w, err := loss.NewWatch(ctx, a.socket, nodes)
 	if err == nil {
 		lost, err = w.Wait(ctx, !anyNode)
 	}
@@ -91,7 +91,7 @@ func (a *app) reportLossCommand() *cobra.Command {
 		Hidden:  true,
 		Args:    exactly(1),
 		Run: func(_ *cobra.Command, args []string) {
-			job.ReportLosses(args[0], a.stdin, job.Options{Socket: a.socket, Stdout: a.stdout})
+			loss.Report(a.socket, args[0], a.stdin, a.stdout)
 		},
 	}
 }

@@ -1,34 +1,22 @@
 package job
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
+	"rollcall/cmd/internal/job/handoff"
 	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/cmd/internal/job/slurm"
-	"rollcall/view/publish"
 )
 
 // hostfileName stands for the generated host file in a command that is only shown.
 const hostfileName = "HOSTFILE"
 
 var errOtherSize = errors.New("a spare would change its number of ranks")
-
-// ownCommand returns the command that runs one of this program's subcommands on any node.
-func (o *Options) ownCommand(subcommand string, args ...string) []string {
-	path, _ := os.Executable() // Without /proc, the other nodes search their PATH.
-	command := []string{cmp.Or(path, "rollcall"), subcommand}
-	if o.Socket != publish.DefaultSocket {
-		command = append(command, "--socket="+o.Socket)
-	}
-	return append(command, args...)
-}
 
 // commandFor returns the command of a plan.
 func (s *setup) commandFor(p *policy.Plan, hostfilePath string) []string {
@@ -139,27 +127,27 @@ func (s *setup) announce(ctx context.Context) {
 		if s.private != nil {
 			notice = "two steps named %s run until the script ends, so the numbers of the script's steps are two higher"
 		}
-		defer s.log.printf(notice, slurm.GuardStepName)
+		defer s.log.Printf(notice, slurm.GuardStepName)
 	}
 	if s.InPlace && s.config.Scheduled && !s.slurm.HasNoKill(ctx) {
-		s.log.printf("warning: unless you gave --no-kill to sbatch or salloc, Slurm ends the job when it sets a lost node DOWN")
+		s.log.Printf("warning: unless you gave --no-kill to sbatch or salloc, Slurm ends the job when it sets a lost node DOWN")
 	}
 	if first := s.config.FirstPlan(); s.Restarts == 0 || s.cluster == nil || !s.speaksForJob(&first) {
 		return
 	}
 	if s.config.Restarts == 0 {
-		s.log.printf("warning: the job runs, but will not restart: %v", s.unclear)
+		s.log.Printf("warning: the job runs, but will not restart: %v", s.unclear)
 		return
 	}
 	if obstacle := s.obstacle(ctx, s.hasBatchHost); obstacle != "" {
-		s.log.printf("warning: the job runs, but will not restart, because %s", obstacle)
+		s.log.Printf("warning: the job runs, but will not restart, because %s", obstacle)
 		return
 	}
 	if s.AvoidDegraded && !s.config.AvoidsDegraded {
-		s.log.printf("warning: the job will not avoid degraded nodes: %v", s.unclear)
+		s.log.Printf("warning: the job will not avoid degraded nodes: %v", s.unclear)
 	}
 	if text := s.describeRestart(); text != "" {
-		s.log.printf("%s", text)
+		s.log.Printf("%s", text)
 	}
 	s.checkNoKill(ctx)
 }
@@ -184,4 +172,9 @@ func (s *setup) describe(ctx context.Context) error {
 	first := s.config.FirstPlan()
 	_, err := fmt.Fprintf(s.Stdout, "the job starts with: %s\n%s\n", launch.Quote(s.commandFor(&first, hostfileName)), s.describeRestart())
 	return err
+}
+
+// ownCommand returns the command that runs one of this program's subcommands with the wrapper's socket.
+func (o *Options) ownCommand(subcommand string, args ...string) []string {
+	return handoff.OwnCommand(o.Socket, subcommand, args...)
 }

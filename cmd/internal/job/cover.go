@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"rollcall/cmd/internal/job/guard"
+	"rollcall/cmd/internal/job/handoff"
 	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/cmd/internal/job/slurm"
@@ -44,9 +46,9 @@ func (s *setup) chooseGuardStep(ctx context.Context) {
 	s.guardStep, cause = s.helperStep(ctx, slurm.ReadVersion(ctx))
 	switch {
 	case s.guardStep == omittedStep:
-		s.log.printf("warning: the job runs without guards, so ranks are not paused if their node is cut off: %s", cause)
+		s.log.Printf("warning: the job runs without guards, so ranks are not paused if their node is cut off: %s", cause)
 	case s.guardStep == overlappingStep && s.line == nil: // Slurm may choose the nodes of the command's steps.
-		s.log.printf("warning: guards can make parallel steps pile up on one node; if the job has such steps, give each --nodelist")
+		s.log.Printf("warning: guards can make parallel steps pile up on one node; if the job has such steps, give each --nodelist")
 	}
 }
 
@@ -89,13 +91,13 @@ func (g *slurmGuards) cover(p *policy.Plan, ranksRun bool) {
 	if g.sessions != nil {
 		h.Origins = g.sessions.origins
 	}
-	env := []string{handoffVariable + "=" + h.encode()}
-	steps, err := g.slurm.StartHelpers(g.ctx, missing, g.ownCommand(GuardCommand, stepMode), env, g.guardStep == externalStep)
+	env := []string{handoff.Variable + "=" + h.Encode()}
+	steps, err := g.slurm.StartHelpers(g.ctx, missing, g.ownCommand(guard.Command, guard.StepMode), env, g.guardStep == externalStep)
 	g.steps = append(g.steps, steps...)
 	for began := time.Now(); err == nil && len(missing) > 0 && time.Since(began) < guardStartTimeout && !haveExited(steps); {
 		time.Sleep(10 * time.Millisecond)
 		missing = g.unguarded(p)
-		if ranksRun && slices.ContainsFunc(g.server.unguarded(p), g.isOutOfView) {
+		if ranksRun && slices.ContainsFunc(g.server.Unguarded(p), g.isOutOfView) {
 			g.doubt.Store(new("a node failed before its guard had started"))
 			return
 		}
@@ -123,7 +125,7 @@ func (g *slurmGuards) mayHaveBeenKilled(p *policy.Plan) bool {
 
 // unguarded returns Slurm's names for the nodes of a plan that have no guard.
 func (g *slurmGuards) unguarded(p *policy.Plan) []string {
-	return g.slurmNamesOf(g.server.unguarded(p))
+	return g.slurmNamesOf(g.server.Unguarded(p))
 }
 
 // haveExited reports whether all steps have exited.
@@ -172,7 +174,7 @@ func (w *wrapper) coverThroughLauncher(p *policy.Plan, env []string) {
 		return
 	}
 	unguarded := func() (hosts []string) {
-		for _, i := range w.server.unguarded(p) {
+		for _, i := range w.server.Unguarded(p) {
 			if i != w.config.Self { // The wrapper itself ends the ranks there.
 				hosts = append(hosts, w.hosts.Hosts[i])
 			}
@@ -194,5 +196,5 @@ func (w *wrapper) coverThroughLauncher(p *policy.Plan, env []string) {
 }
 
 func (s *setup) warnUnguarded(nodes []string, cause string) {
-	s.log.printf("warning: no guard runs on %s, so ranks there are not paused if their node is cut off: %s", hostlist.Fold(nodes), cause)
+	s.log.Printf("warning: no guard runs on %s, so ranks there are not paused if their node is cut off: %s", hostlist.Fold(nodes), cause)
 }

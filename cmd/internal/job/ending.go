@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
 )
 
@@ -47,7 +48,7 @@ func (w *wrapper) endLaunchers(out *policy.Output) {
 	if e == nil || w.tree.Empty {
 		return
 	}
-	out.Wake = min(out.Wake, time.Since(w.loop.began)+endingPollTime)
+	out.Wake = min(out.Wake, w.loop.Now()+endingPollTime)
 	switch {
 	case e.terminatedAt.IsZero():
 		if !out.AwaitsRanks && !w.hasLocalRanks() {
@@ -56,7 +57,7 @@ func (w *wrapper) endLaunchers(out *policy.Output) {
 		}
 	case time.Since(e.terminatedAt) < launcherExitTime:
 	case w.Script, w.tree.Exited: // The remains of a command include its launcher's helpers, and may include a guard.
-		_, _ = w.signalAll(syscall.SIGKILL) // This spares the traps of a script that still runs.
+		_, _ = w.SignalAll(syscall.SIGKILL) // This spares the traps of a script that still runs.
 	default:
 		_, _ = w.tree.SignalSelected(isLauncher, syscall.SIGKILL)
 	}
@@ -83,7 +84,7 @@ func (w *wrapper) hasLocalRanks() bool {
 
 // isRankOfLauncher reports whether a descendant of the wrapper is an MPI rank below a launcher.
 func isRankOfLauncher(p proctree.Process) bool {
-	if rank := mpiRank(p.Environment()); rank == "" || rank == mpiRank(os.Getenv) {
+	if rank := launch.MPIRank(p.Environment()); rank == "" || rank == launch.MPIRank(os.Getenv) {
 		return false
 	}
 	for p = p.Parent(); p > 1 && int(p) != os.Getpid(); p = p.Parent() {
@@ -92,11 +93,6 @@ func isRankOfLauncher(p proctree.Process) bool {
 		}
 	}
 	return false
-}
-
-// mpiRank returns a text that identifies the MPI rank with the given environment, or "" for another process.
-func mpiRank(getenv func(string) string) string {
-	return getenv("PMIX_RANK") + getenv("PMI_RANK") + getenv("PMI_ID")
 }
 
 func isSrun(p proctree.Process) bool { return filepath.Base(p.Title()) == "srun" }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/cmd/internal/job/loop"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/tests/must"
 )
@@ -19,8 +20,8 @@ func TestLaunchersOutlastTheirRanks(t *testing.T) {
 	check(t, os.WriteFile("launcher", []byte(`trap ": >$1.signaled; exit" TERM; [ $1 = srun ] || PMI_RANK=0 bash rank & : >$1.runs; `+wait), 0o600))
 	w := startScript(t, `mkfifo idle; (exec -a srun bash launcher srun) & srun=$!; (exec -a mpirun bash launcher mpirun) &
 		trap 'kill $srun; : >trapped; exit' TERM; until [ -e rank.runs -a -e srun.runs -a -e mpirun.runs ]; do :; done; : >ready; `+wait)
-	w.hasGuardService, w.loop = true, newLoop(nil)
-	_, err := w.signalAll(syscall.SIGTERM, syscall.SIGCONT)
+	w.hasGuardService, w.loop = true, loop.New(nil)
+	_, err := w.SignalAll(syscall.SIGTERM, syscall.SIGCONT)
 	check(t, err)
 	must.Await(t, time.Minute, "the rank and the script have their signals", func() bool { return exists("saving") && exists("trapped") })
 	expectSpared := func(awaitsRanks bool) {
@@ -42,8 +43,8 @@ func TestLaunchersOutlastTheirRanks(t *testing.T) {
 func TestRemainsOfCommandDoNotDelayRestart(t *testing.T) {
 	t.Chdir(t.TempDir())
 	w := startScript(t, `(trap '' TERM; `+idle+`) & wait`)
-	w.Script, w.hasGuardService, w.loop = false, true, newLoop(nil)
-	_, err := w.signalAll(syscall.SIGTERM, syscall.SIGCONT)
+	w.Script, w.hasGuardService, w.loop = false, true, loop.New(nil)
+	_, err := w.SignalAll(syscall.SIGTERM, syscall.SIGCONT)
 	check(t, err)
 	must.Await(t, time.Minute, "no process is left", func() bool {
 		w.endLaunchers(&policy.Output{})

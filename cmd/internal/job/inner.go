@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"slices"
 	"syscall"
-	"time"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/cluster"
+	"rollcall/cmd/internal/job/guard"
+	"rollcall/cmd/internal/job/hostfile"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/view/publish"
 )
@@ -19,26 +20,24 @@ import (
 // joins the node's guard and replaces itself with the rank. If the user's script contains it, the script may test for
 // the exit code 75, so it stays, and runs an inner wrapper of the first kind as its command.
 
-var errPlanEnded = errors.New("this start of the job has ended")
-
 // joinGuard puts an inner wrapper under its node's guard. It returns true if the process must exit with the result, and
 // false if it must stay around its command. It does not return if it has replaced the process.
 func (s *setup) joinGuard(ctx context.Context) (result Result, mustExit bool) {
 	if s.outer.IsUnprotected {
-		return s.reportFailedStart(proctree.Become(s.Command, s.outer.rankEnvironment(s.findLocalHost(s.outer.hosts)))), true
+		return s.reportFailedStart(proctree.Become(s.Command, s.outer.RankEnvironment(hostfile.FindLocal(s.outer.HostList, s.Getenv)))), true
 	}
 	// No guard can signal the first process of its own PID namespace.
 	if len(s.outer.Addresses) == 0 && s.outer.ID == "" || os.Getpid() == 1 {
 		return Result{}, false
 	}
-	conn, err := s.awaitAdmission(ctx)
+	conn, err := guard.Join(ctx, s.outer, s.Socket)
 	switch {
 	case ctx.Err() != nil:
 		return Result{Signal: syscall.SIGTERM}, true
-	case errors.Is(err, errPlanEnded):
+	case errors.Is(err, guard.ErrPlanEnded):
 		return Result{Code: CodeLost}, true
 	case err != nil:
-		s.log.printf("warning: this rank has no guard, so a wrapper stays around it: %v", err)
+		s.log.Printf("warning: this rank has no guard, so a wrapper stays around it: %v", err)
 		return Result{}, false
 	case !s.outer.Replace:
 		s.guard, s.outer.Replace, s.Command = conn, true, append(s.ownCommand("run", "--"), s.Command...)
@@ -50,55 +49,12 @@ func (s *setup) joinGuard(ctx context.Context) (result Result, mustExit bool) {
 			command = append([]string{"./" + command[0]}, command[1:]...)
 		}
 	}
-	return s.reportFailedStart(proctree.Become(command, s.outer.rankEnvironment(s.findOwnNode()))), true
-}
-
-// awaitAdmission waits until the guard admits the rank, which takes as long as the job is paused. It marks the process
-// if that is to become the rank.
-func (s *setup) awaitAdmission(ctx context.Context) (net.Conn, error) {
-	conn, err := s.dialGuard(s.outer)
-	if err != nil {
-		return nil, err
-	}
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	tag, err := s.askGuard(conn)
-	if err == nil && s.outer.Replace {
-		if err = proctree.SetTag(tag); err == nil {
-			_, err = s.askGuard(conn)
-		}
-	}
-	if err != nil {
-		conn.Close()
-		return nil, err
-	}
-	return conn, nil
-}
-
-// askGuard returns the tag of the current plan's ranks.
-func (s *setup) askGuard(conn net.Conn) (tag uint64, err error) {
-	fmt.Fprintln(conn, s.outer.Restarts) // A guard that has exited may still have left an answer.
-	switch {
-	case readNumber(conn, &tag) != nil:
-		return 0, fmt.Errorf("the guard has exited; check that this node can connect to the launcher at %v", s.outer.Addresses)
-	case tag == 0:
-		return 0, errPlanEnded
-	}
-	return tag, nil
-}
-
-// wasEndedByGuard reports whether the node's guard has ended the rank around which an inner wrapper has stayed.
-func (s *setup) wasEndedByGuard() bool {
-	if s.guard == nil {
-		return false
-	}
-	_ = s.guard.SetDeadline(time.Now().Add(contactTimeout))
-	_, err := s.askGuard(s.guard)
-	return errors.Is(err, errPlanEnded)
+	return s.reportFailedStart(proctree.Become(command, s.outer.RankEnvironment(s.findOwnNode()))), true
 }
 
 // findOwnNode returns the position of the local node in the outer wrapper's list, or -1.
 func (s *setup) findOwnNode() int {
-	if i := s.findLocalHost(s.outer.hosts); i >= 0 {
+	if i := hostfile.FindLocal(s.outer.HostList, s.Getenv); i >= 0 {
 		return i
 	}
 	reader, err := publish.Open(s.Socket)
@@ -107,31 +63,31 @@ func (s *setup) findOwnNode() int {
 	}
 	defer reader.Close()
 	name, _ := reader.Node()
-	nodes, _ := s.outer.nodes() // decodeHandoff has checked the list.
+	nodes := s.outer.NodeList()
 	return slices.Index(nodes, policy.Node{Name: name, Watched: true})
 }
 
 // prepareNested prepares an inner wrapper that stays around its command. It ignores its own options. If it has no
 // guard, it watches the outer wrapper's nodes itself.
 func (s *setup) prepareNested(ctx context.Context) error {
-	s.watchNothing(s.outer.hosts)
+	s.watchNothing(s.outer.HostList)
 	s.config.Role, s.config.MaxNodes, s.config.TrustsSuccess = policy.Rank, s.config.Candidates, true
 	s.config.SurvivesLosses = s.outer.InPlace
 	if s.guard != nil {
 		s.config.Self = s.findOwnNode()
 		return nil
 	}
-	c, err := attachCluster(ctx, s.Socket)
+	c, err := cluster.Attach(ctx, s.Socket)
 	if err == nil {
-		nodes, _ := s.outer.nodes() // decodeHandoff has checked the list.
-		if self := slices.Index(nodes, policy.Node{Name: c.self, Watched: true}); self >= 0 {
+		nodes := s.outer.NodeList()
+		if self := slices.Index(nodes, policy.Node{Name: c.Self, Watched: true}); self >= 0 {
 			s.config.Timing, s.config.Nodes, s.config.Self = s.outer.Timing, nodes, self
 			s.config.Candidates, s.config.MaxNodes = len(nodes), len(nodes)
-			s.cluster, c.port = c, s.outer.Port
-			c.watch(&s.config)
+			s.cluster, c.Port = c, s.outer.Port
+			c.Watch(&s.config)
 			return nil
 		}
-		err = fmt.Errorf("the outer wrapper does not watch %s", c.self)
+		err = fmt.Errorf("the outer wrapper does not watch %s", c.Self)
 	} else if s.outer.MayRestart && (len(s.outer.Addresses) > 0 || s.outer.ID != "") {
 		err = fmt.Errorf("this rank has neither a guard nor a daemon, so it could run beside a restarted job: %w; "+
 			"mount /run/rollcall into the container, or put rollcall run outside it unless Docker starts it", err)
@@ -140,6 +96,6 @@ func (s *setup) prepareNested(ctx context.Context) error {
 			return err
 		}
 	}
-	s.log.printf("warning: the job's nodes are not watched from this node: %v", err)
+	s.log.Printf("warning: the job's nodes are not watched from this node: %v", err)
 	return ctx.Err()
 }

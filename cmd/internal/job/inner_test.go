@@ -9,20 +9,25 @@ import (
 	"testing/synctest"
 	"time"
 
+	"rollcall/cmd/internal/job/cluster"
+	"rollcall/cmd/internal/job/guard"
+	"rollcall/cmd/internal/job/handoff"
 	"rollcall/cmd/internal/job/hostfile"
+	"rollcall/cmd/internal/job/journal"
+	"rollcall/cmd/internal/job/ledger"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/tests/must"
 )
 
 // slurmHandoff returns the handoff that the tasks of a launcher's command get in a Slurm job that may restart.
-func slurmHandoff(command string) *handoff {
+func slurmHandoff(command string) *handoff.Handoff {
 	s := &setup{
-		Options: Options{Command: strings.Fields(command), Getenv: func(string) string { return "" }}, cluster: &cluster{},
-		server: &server{addresses: []string{"127.0.0.1:1"}, secret: strconv.Itoa(os.Getpid())}, guardStep: overlappingStep,
+		Options: Options{Command: strings.Fields(command), Getenv: func(string) string { return "" }}, cluster: &cluster.Cluster{},
+		server: &ledger.Server{Addresses: []string{"127.0.0.1:1"}, Secret: strconv.Itoa(os.Getpid())}, guardStep: overlappingStep,
 	}
 	s.hosts, _ = hostfile.FromNames([]string{"n1", "n2"})
 	s.config.Nodes, s.config.Restarts = []policy.Node{{Name: "n1"}, {Name: "n2"}}, 1
-	return s.newHandoff(&policy.Plan{Nodes: []int{0, 1}}).withoutSecret()
+	return s.newHandoff(&policy.Plan{Nodes: []int{0, 1}}).WithoutSecret()
 }
 
 // TestInnerWrapperWaitsOnlyForGuardThatStartsLater finds no guard, as in a container with its own PID namespace.
@@ -30,11 +35,11 @@ func TestInnerWrapperWaitsOnlyForGuardThatStartsLater(t *testing.T) {
 	for command, want := range map[string]time.Duration{
 		"bash slurm_script": 0,
 		"srun apptainer exec --pid image rollcall run -- app": 0,
-		"srun ./task": contactTimeout,
+		"srun ./task": 10 * time.Second,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			if _, err := new(Options).dialGuard(slurmHandoff(command)); err == nil || time.Since(began) != want {
+			if _, err := guard.Join(t.Context(), slurmHandoff(command), ""); err == nil || time.Since(began) != want {
 				t.Errorf("%s: got %v after %v", command, err, time.Since(began))
 			}
 		})
@@ -46,7 +51,7 @@ func TestFirstProcessOfContainerNeedsDaemon(t *testing.T) {
 	must.NeedRoot(t, "needs root to create a PID namespace")
 	inner := wrap(t, "true")
 	cmd := exec.Command("unshare", append([]string{"--pid", "--fork", "--mount-proc"}, inner.Args...)...)
-	cmd.Env = append(inner.Env, handoffVariable+"="+slurmHandoff("bash slurm_script").encode())
+	cmd.Env = append(inner.Env, handoff.Variable+"="+slurmHandoff("bash slurm_script").Encode())
 	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "neither a guard nor a daemon") {
 		t.Errorf("got %.200q, %v", out, err)
 	}
@@ -55,9 +60,9 @@ func TestFirstProcessOfContainerNeedsDaemon(t *testing.T) {
 // TestLaterProcessOfContainerWarnsOfSecondCopy imitates docker run --init without the daemon's socket.
 func TestLaterProcessOfContainerWarnsOfSecondCopy(t *testing.T) {
 	messages := new(strings.Builder)
-	s := &setup{Options: Options{Socket: t.TempDir() + "/none", Getenv: os.Getenv}, log: newLogger(messages), outer: slurmHandoff("bash job")}
+	s := &setup{Options: Options{Socket: t.TempDir() + "/none", Getenv: os.Getenv}, log: journal.NewLogger(messages), outer: slurmHandoff("bash job")}
 	check(t, s.prepareNested(t.Context()))
-	if s.log.flush(); !strings.Contains(messages.String(), "could run beside a restarted job") {
+	if s.log.Flush(); !strings.Contains(messages.String(), "could run beside a restarted job") {
 		t.Errorf("got the messages %q", messages)
 	}
 	if !strings.Contains(messages.String(), "mount /run/rollcall") { // A wrapper outside cannot find Docker's processes.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/journal"
 )
 
 // These are the exit codes that the wrapper chooses itself.
@@ -79,8 +80,8 @@ func Run(ctx context.Context, o Options) (Result, error) {
 }
 
 func run(ctx context.Context, o Options) (Result, error) {
-	log := newLogger(o.Stderr)
-	defer log.flush()
+	log := journal.NewLogger(o.Stderr)
+	defer log.Flush()
 	s, err := newSetup(o, log)
 	if err != nil {
 		return Result{}, err

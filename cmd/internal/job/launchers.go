@@ -307,7 +307,7 @@ func (w *wrapper) watchScript() {
 	if !w.Script || w.InPlace || w.cluster == nil || w.isJudged {
 		return
 	}
-	isComplete := w.cluster.reader.Valid() && !slices.ContainsFunc(w.released.exclude(w.planNodes), w.isOutOfView)
+	isComplete := w.cluster.IsValid() && !slices.ContainsFunc(w.released.exclude(w.planNodes), w.isOutOfView)
 	w.noteMissingNodes(isComplete)
 	switch {
 	case w.tree.Exited && w.launchers == nil:

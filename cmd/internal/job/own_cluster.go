@@ -6,15 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/netip"
 	"os"
 	"slices"
 	"time"
 
 	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/cluster"
+	"rollcall/cmd/internal/job/handoff"
+	"rollcall/cmd/internal/job/hostfile"
 	"rollcall/cmd/internal/job/launch"
-	"rollcall/cmd/internal/job/policy"
+	"rollcall/cmd/internal/job/loss"
 	"rollcall/cmd/internal/job/private"
 	"rollcall/cmd/internal/job/slurm"
 	"rollcall/view/publish"
@@ -23,8 +25,9 @@ import (
 // KeeperCommand is the subcommand of rollcall that calls Keep.
 const KeeperCommand = "keeper"
 
-// These are the modes of Keep, besides stepMode.
+// These are the modes of Keep.
 const (
+	stepMode   = "step"   // The wrapper has started the keeper as a Slurm step.
 	localMode  = "local"  // The keeper is a child of the wrapper.
 	remoteMode = "remote" // The wrapper has started the keeper through ssh.
 )
@@ -45,7 +48,7 @@ func (s *setup) chooseSocket() {
 	case s.outer != nil && s.outer.Socket != "":
 		s.useSocket(s.outer.Socket)
 	case s.outer == nil && private.IsSocket(s.Socket):
-		if d, err := private.Read(s.Socket); err != nil || d.Job != batchID(s.Getenv) {
+		if d, err := private.Read(s.Socket); err != nil || d.Job != handoff.BatchID(s.Getenv) {
 			s.useSocket(publish.DefaultSocket)
 		}
 	}
@@ -59,11 +62,11 @@ func (s *setup) useSocket(socket string) {
 
 // findCluster connects to the site's daemon. If the user has asked for a private cluster, it starts one unless the
 // site's cluster covers the job.
-func (s *setup) findCluster(ctx context.Context) (*cluster, error) {
+func (s *setup) findCluster(ctx context.Context) (*cluster.Cluster, error) {
 	if s.isBatchScript() && s.slurm.IsCanceledWithStep(ctx) {
 		return nil, errors.New("from Slurm 25.11 on, ending a step cancels a heterogeneous job, which then could not be requeued")
 	}
-	c, err := openCluster(ctx, s.Socket)
+	c, err := cluster.Open(ctx, s.Socket)
 	switch {
 	case err == nil && s.Private && s.lacksMembers(ctx, c):
 		c = s.preferPrivateCluster(ctx, c)
@@ -76,32 +79,32 @@ func (s *setup) findCluster(ctx context.Context) (*cluster, error) {
 		return nil, fmt.Errorf("%w; with --private, the job starts its own daemons", err)
 	}
 	// A starved daemon answers no probes, so its healthy node would count as degraded.
-	if err == nil && c.private != nil && s.AvoidDegraded {
+	if err == nil && c.Private != nil && s.AvoidDegraded {
 		s.AvoidDegraded = false
-		s.log.printf("warning: the job will not avoid degraded nodes, because a private cluster can mistake a busy node for one")
+		s.log.Printf("warning: the job will not avoid degraded nodes, because a private cluster can mistake a busy node for one")
 	}
 	return c, err
 }
 
 // lacksMembers reports whether c is the site's cluster, and has never had one of the job's nodes as a member.
-func (s *setup) lacksMembers(ctx context.Context, c *cluster) bool {
-	if c.private != nil || s.isOneOfSeveral() {
+func (s *setup) lacksMembers(ctx context.Context, c *cluster.Cluster) bool {
+	if c.Private != nil || s.isOneOfSeveral() {
 		return false
 	}
-	members := (&setup{cluster: c, slurm: s.slurm}).identify(ctx, s.hosts.Hosts)
+	members, _ := c.Identify(ctx, s.hosts.Hosts, s.slurm)
 	return slices.ContainsFunc(s.hosts.Hosts, func(host string) bool { return members[host] == "" })
 }
 
 // preferPrivateCluster starts a private cluster. If that fails, it returns the site's cluster, which watches some nodes.
-func (s *setup) preferPrivateCluster(ctx context.Context, site *cluster) *cluster {
+func (s *setup) preferPrivateCluster(ctx context.Context, site *cluster.Cluster) *cluster.Cluster {
 	c, err := s.startPrivateCluster(ctx)
 	if err == nil {
-		site.reader.Close()
+		site.Close()
 		return c
 	}
 	s.private = nil
 	if ctx.Err() == nil {
-		s.log.printf("warning: the job uses the site's daemons, although they do not cover all its nodes: start a private cluster: %v", err)
+		s.log.Printf("warning: the job uses the site's daemons, although they do not cover all its nodes: start a private cluster: %v", err)
 	}
 	return site
 }
@@ -117,10 +120,10 @@ func privateParents(getenv func(string) string) (parents []string) {
 	return parents
 }
 
-func (s *setup) startPrivateCluster(ctx context.Context) (*cluster, error) {
+func (s *setup) startPrivateCluster(ctx context.Context) (*cluster.Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, private.StartTimeout)
 	defer cancel()
-	o := private.Options{Parents: privateParents(s.Getenv), Job: batchID(s.Getenv), Grace: *cmp.Or(s.Grace, new(privateGrace))}
+	o := private.Options{Parents: privateParents(s.Getenv), Job: handoff.BatchID(s.Getenv), Grace: *cmp.Or(s.Grace, new(privateGrace))}
 	err := s.chooseCarriers(ctx, &o)
 	if err != nil {
 		return nil, err
@@ -128,9 +131,9 @@ func (s *setup) startPrivateCluster(ctx context.Context) (*cluster, error) {
 	if s.private, err = private.Start(ctx, o); err != nil {
 		return nil, err
 	}
-	c, err := openCluster(ctx, s.private.Socket())
-	for errors.Is(err, errNoValidView) && ctx.Err() == nil { // A lease is easily missed on a busy host.
-		c, err = openCluster(ctx, s.private.Socket())
+	c, err := cluster.Open(ctx, s.private.Socket())
+	for errors.Is(err, cluster.ErrNoValidView) && ctx.Err() == nil { // A lease is easily missed on a busy host.
+		c, err = cluster.Open(ctx, s.private.Socket())
 	}
 	if err != nil {
 		s.stopPrivateCluster()
@@ -157,7 +160,7 @@ func (s *setup) chooseCarriers(ctx context.Context, o *private.Options) (err err
 	if len(hosts) > private.NodesMax {
 		return fmt.Errorf("the job has %d nodes, and the limit is %d", len(hosts), private.NodesMax)
 	}
-	self := s.findLocalHost(hosts)
+	self := hostfile.FindLocal(hosts, s.Getenv)
 	others := slices.Clone(hosts)
 	hostname, _ := os.Hostname()
 	local := private.Carrier{Command: s.ownCommand(KeeperCommand, localMode), Hosts: []string{hostname}}
@@ -206,22 +209,6 @@ func (s *setup) stepCarriers(ctx context.Context, nodes []string) (carriers []pr
 	return carriers, nil
 }
 
-// readPrivateDirectory learns the members of a private cluster, so that no probe depends on the daemon or on the name
-// service. It does nothing if the socket belongs to another cluster.
-func (c *cluster) readPrivateDirectory(socket string) (err error) {
-	if !private.IsSocket(socket) {
-		return nil
-	}
-	if c.private, err = private.Read(socket); err != nil {
-		return fmt.Errorf("%w: %w", publish.ErrUnreachable, err)
-	}
-	c.findPrivate = c.private.Finder()
-	for _, m := range c.private.Members {
-		c.addresses.Store(m.Name, netip.AddrPortFrom(m.Address, c.private.Port).String())
-	}
-	return nil
-}
-
 // Keep runs the daemon of a private cluster on this node until the input ends. It uses only the options Getenv and
 // Stdout.
 func Keep(mode string, input io.Reader, o Options) {
@@ -239,14 +226,15 @@ func Keep(mode string, input io.Reader, o Options) {
 // only cut off could restart its job. It also returns when ctx is done.
 func awaitDesertion(ctx context.Context, socket, node string, grace time.Duration) {
 	const linger, lingerPerGrace = 10 * time.Second, 8
+	const retryTime = 2 * time.Second
 	for isBack := true; isBack && ctx.Err() == nil; {
-		w, err := WatchLosses(ctx, Options{Socket: socket, Nodes: []string{node}})
+		w, err := loss.NewWatch(ctx, socket, []string{node})
 		if err != nil {
-			interruptible.Sleep(ctx, attachInterval)
+			interruptible.Sleep(ctx, retryTime)
 			continue
 		}
 		_, _ = w.Wait(ctx, false) // It fails only if ctx is done.
 		interruptible.Sleep(ctx, linger+lingerPerGrace*grace)
-		isBack = w.cluster.probe(ctx, node) == policy.Reachable
+		isBack = w.IsReachable(ctx, node)
 	}
 }

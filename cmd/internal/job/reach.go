@@ -42,7 +42,7 @@ type nodeStates map[string]bool
 func (w *wrapper) nodeStates() nodeStates {
 	states := nodeStates{}
 	for i, n := range w.config.Nodes {
-		isSteady := n.Watched && slices.Contains(w.planNodes, i) && !w.missed[i] && w.cluster.reader.Valid()
+		isSteady := n.Watched && slices.Contains(w.planNodes, i) && !w.missed[i] && w.cluster.IsValid()
 		states[n.Name], states[w.slurmNames[i]] = isSteady, isSteady
 	}
 	delete(states, "")

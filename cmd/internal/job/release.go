@@ -65,10 +65,10 @@ func (s *setup) findRemoved(ctx context.Context, status *slurm.Status) (missing 
 func (w *wrapper) watchReleases(ctx context.Context) {
 	for ctx.Err() == nil {
 		select {
-		case <-w.server.guardExits:
+		case <-w.server.GuardExits:
 			if status, err := w.slurm.Status(ctx); err == nil {
 				w.findRemoved(ctx, status)
-				w.loop.post(ctx, func(*policy.Input) {})
+				w.loop.Post(ctx, func(*policy.Input) {})
 			}
 			interruptible.Sleep(ctx, releaseCheckTime)
 		case <-ctx.Done():

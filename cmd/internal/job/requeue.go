@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/host/interruptible"
+	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/cmd/internal/job/slurm"
 	"rollcall/view/hostlist"
@@ -26,11 +27,6 @@ import (
 const (
 	// jobEndTimeout limits how long a wrapper waits for Slurm to end a job that the wrapper has requeued or canceled.
 	jobEndTimeout = 30 * time.Second
-	// requeueSpread is the time over which the wrappers of a job spread their attempts to requeue it. The first attempt
-	// that succeeds ends the others.
-	requeueSpread = 5 * time.Second
-	// slurmAnswerTimeout limits how long a request to Slurm is repeated. Slurm normally ends the job much earlier.
-	slurmAnswerTimeout = 24 * time.Hour
 	// nodeFailurePollTime is the time between two questions while a job waits for Slurm to set a node DOWN.
 	nodeFailurePollTime = 10 * time.Second
 	// returnPollTime is the time between two checks of the view during that wait.
@@ -57,14 +53,14 @@ func (s *setup) requeue() bool {
 	}
 	// A launcher that is cut off must not let its script end, because the guards leave the requeue to a launcher that has
 	// asked them to stop. A launcher without a script has nothing to wait for.
-	timeout := slurmAnswerTimeout
+	timeout := policy.SchedulerTimeout
 	if s.config.Role == policy.Launcher && !s.hasBatchHost {
 		timeout = jobEndTimeout
 	}
 	ctx, cancel := slurmContext(timeout)
 	defer cancel()
 	if s.config.Role != policy.Launcher {
-		interruptible.Sleep(ctx, requeueDelay(s.config.Self))
+		interruptible.Sleep(ctx, policy.RequeueDelay(s.config.Self))
 	}
 	status, err := s.slurm.AwaitStatus(ctx)
 	if err == nil {
@@ -78,14 +74,14 @@ func (s *setup) requeue() bool {
 		s.recordRequeue(ctx, status)
 		var outcome string
 		if outcome, err = s.slurm.Requeue(ctx, isScriptLost || sequel == slurm.Ignores); outcome != "" && (err == nil || ctx.Err() != nil) {
-			s.log.printf("%s the job", outcome)
+			s.log.Printf("%s the job", outcome)
 			interruptible.Sleep(ctx, jobEndTimeout) // The script must not continue as if the command had finished.
 		}
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
 		time.Sleep(time.Second) // Slurm may signal the script after the wrapper.
 	} else if err != nil {
-		s.log.printf("warning: requeue the job: %v", err)
+		s.log.Printf("warning: requeue the job: %v", err)
 	}
 	return true
 }
@@ -96,7 +92,7 @@ func (s *setup) checkRequeueDelay(ctx context.Context) {
 		return
 	}
 	if setting := s.slurm.EarlyRequeue(ctx, s.config.Fence()); setting != "" {
-		s.log.printf("warning: with %s, a requeued job can start while its old ranks still run on a node that is cut off; "+
+		s.log.Printf("warning: with %s, a requeued job can start while its old ranks still run on a node that is cut off; "+
 			"they are paused only after %v", setting, s.config.Fence().Round(100*time.Millisecond))
 	}
 }
@@ -117,9 +113,9 @@ func (s *setup) sequel(ctx context.Context) slurm.Sequel {
 // recordRequeue completes the journal, because Slurm may kill the wrapper as soon as it has the request.
 func (s *setup) recordRequeue(ctx context.Context, status *slurm.Status) {
 	if ctx.Err() == nil && status.MayRequeue {
-		s.journal.recordAction("requeuing the job")
+		s.journal.RecordAction("requeuing the job")
 	} else if ctx.Err() == nil {
-		s.journal.recordAction("ending the job, because it cannot be requeued")
+		s.journal.RecordAction("ending the job, because it cannot be requeued")
 	}
 	s.summarize()
 }
@@ -127,9 +123,9 @@ func (s *setup) recordRequeue(ctx context.Context, status *slurm.Status) {
 // summarize prints the summary of the job's losses, unless the wrapper is one of several that would print it.
 func (s *setup) summarize() {
 	if s.config.Role == policy.Launcher || s.config.Role == policy.Peer && s.isSpeaker {
-		s.journal.summarize()
+		s.journal.Summarize()
 	}
-	s.journal.flush()
+	s.journal.Flush()
 }
 
 // awaitNodeFailure keeps a job whose processes have ended until Slurm sets its dead node DOWN. Only then do Slurm's
@@ -143,14 +139,14 @@ func (s *setup) awaitNodeFailure(ctx context.Context, status *slurm.Status) {
 		}
 		return names
 	}
-	if s.cluster == nil || deadNodes() == nil || s.journal.interruption() >= s.config.VerdictTime {
+	if s.cluster == nil || deadNodes() == nil || s.journal.Interruption() >= s.config.VerdictTime {
 		return
 	}
 	message := fmt.Sprintf("the job waits until %s is back, or until Slurm ends the job with the state NODE_FAIL", hostlist.Fold(deadNodes()))
-	s.log.printf("%s", message)
-	s.journal.recordAction(message)
+	s.log.Printf("%s", message)
+	s.journal.RecordAction(message)
 	askedAt := time.Now()
-	deadline := askedAt.Add(s.config.VerdictTime - s.journal.interruption())
+	deadline := askedAt.Add(s.config.VerdictTime - s.journal.Interruption())
 	for deadNodes() != nil && time.Now().Before(deadline) && interruptible.Sleep(ctx, returnPollTime) {
 		if time.Since(askedAt) < nodeFailurePollTime {
 			continue
@@ -174,13 +170,13 @@ func (w *wrapper) accountForLosses(p *policy.Plan) error {
 	session, _ := unix.Getsid(0)
 	path := filepath.Join(os.TempDir(), fmt.Sprintf("rollcall-handled-%s.%d", w.Getenv("SLURM_JOB_ID"), session))
 	if w.tree != nil {
-		if f, err := openOwnFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND); err == nil {
+		if f, err := journal.OpenOwnFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND); err == nil {
 			fmt.Fprintln(f, strings.Join(lost, "\n"))
 			f.Close()
 		}
 		return nil
 	}
-	if f, err := openOwnFile(path, os.O_RDONLY); err == nil {
+	if f, err := journal.OpenOwnFile(path, os.O_RDONLY); err == nil {
 		text, _ := io.ReadAll(io.LimitReader(f, handledMax))
 		f.Close()
 		handled := strings.Fields(string(text))
@@ -192,28 +188,10 @@ func (w *wrapper) accountForLosses(p *policy.Plan) error {
 	return fmt.Errorf("it lost %s while no wrapper ran, so %w", hostlist.Fold(lost), errLossUnhandled)
 }
 
-// openOwnFile opens a file in a directory to which other users can write.
-func openOwnFile(path string, flags int) (*os.File, error) {
-	f, err := os.OpenFile(path, flags|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	if info, err := f.Stat(); err != nil || int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
-		f.Close()
-		return nil, fmt.Errorf("%s belongs to another user", path)
-	}
-	return f, nil
-}
-
 // isBatchHostMissing reports whether a wrapper in a step has a valid view that lacks the host of the batch script.
 func (s *setup) isBatchHostMissing(ctx context.Context) bool {
-	if s.isBatchScript() || !s.cluster.reader.Valid() {
+	if s.isBatchScript() || !s.cluster.IsValid() {
 		return false
 	}
 	return slices.ContainsFunc(s.readAllocation(ctx).Vital, s.isOutOfView)
-}
-
-// requeueDelay returns how long the wrapper at the given position waits before it tries to requeue the job.
-func requeueDelay(position int) time.Duration {
-	return min(time.Duration(position)*requeueSpread/25, requeueSpread)
 }

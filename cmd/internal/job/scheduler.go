@@ -78,7 +78,7 @@ func (s *setup) findRemovedNodes(ctx context.Context) {
 	if names == nil {
 		return
 	}
-	s.log.printf("Slurm has already removed %s from the job", hostlist.Fold(names))
+	s.log.Printf("Slurm has already removed %s from the job", hostlist.Fold(names))
 	if allocation.Removed == nil { // A job that has only released nodes must start, or it would be requeued forever.
 		c.MinNodes = min(c.MinNodes, len(c.FirstNodesExcept(c.Removed)))
 	}
@@ -112,7 +112,7 @@ func (s *setup) checkNoKill(ctx context.Context) {
 		return
 	}
 	if where := s.slurm.MissingNoKill(ctx); where != "" {
-		s.log.printf("warning: unless you gave --no-kill to %s, Slurm ends the job when it sets a lost node DOWN, even after a restart", where)
+		s.log.Printf("warning: unless you gave --no-kill to %s, Slurm ends the job when it sets a lost node DOWN, even after a restart", where)
 	}
 }
 
@@ -160,7 +160,7 @@ func (s *setup) slurmNamesOf(nodes []int) (names []string) {
 
 // isOutOfView reports whether the last view lacks a node that Rollcall knows.
 func (s *setup) isOutOfView(i int) bool {
-	return s.config.Nodes[i].Watched && !s.cluster.reader.Has(s.config.Nodes[i].Name)
+	return s.config.Nodes[i].Watched && !s.cluster.Has(s.config.Nodes[i].Name)
 }
 
 // probeMissingNodes uses the grace period to let Slurm notice a dead node, so that the job can shrink without a delay.
@@ -170,7 +170,7 @@ func (w *wrapper) probeMissingNodes(out *policy.Output) {
 		w.probedAt = time.Now()
 		go func() {
 			if err := w.slurm.Probe(w.ctx); err != nil {
-				w.loop.post(w.ctx, func(*policy.Input) { w.log.printf("warning: ask Slurm to check the job's nodes: %v", err) })
+				w.loop.Post(w.ctx, func(*policy.Input) { w.log.Printf("warning: ask Slurm to check the job's nodes: %v", err) })
 			}
 		}()
 	}
@@ -191,7 +191,7 @@ func (w *wrapper) prepareAllocation(ctx context.Context, p *policy.Plan) error {
 	}
 	if w.namesOwnNodes() {
 		w.requests.Go(func() {
-			ctx, cancel := slurmContext(slurmAnswerTimeout)
+			ctx, cancel := slurmContext(policy.SchedulerTimeout)
 			defer cancel()
 			_ = w.shrink(ctx, p)
 		})
@@ -205,7 +205,7 @@ func (s *setup) awaitController(ctx context.Context, p *policy.Plan) error {
 	if p.Restarts == 0 || !s.hasBatchHost || s.config.Role != policy.Launcher {
 		return nil
 	}
-	if err := s.slurm.AwaitRegistration(ctx, s.slurmNamesOf(p.Nodes), s.log.printf); err != nil {
+	if err := s.slurm.AwaitRegistration(ctx, s.slurmNamesOf(p.Nodes), s.log.Printf); err != nil {
 		return fmt.Errorf("%w: %w", errInDoubt, err)
 	}
 	return nil
@@ -230,7 +230,7 @@ func (s *setup) shrink(ctx context.Context, p *policy.Plan) error {
 	unwanted, lost := s.slurmNamesOf(s.unwanted(p)), s.slurmNamesOf(p.Lost)
 	err := s.slurm.Shrink(ctx, unwanted, func(node string) bool { return slices.Contains(lost, node) })
 	if err != nil {
-		s.log.printf("warning: take %s out of the job: %v", hostlist.Fold(unwanted), err)
+		s.log.Printf("warning: take %s out of the job: %v", hostlist.Fold(unwanted), err)
 	}
 	return err
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"rollcall/cmd/internal/job/cluster"
+	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/policy"
 )
 
@@ -32,8 +34,8 @@ func TestLauncherWaitsForSlurmBeforeRequeue(t *testing.T) {
 	s, err := prepareWith(t, Options{Command: []string{"srun", "./app"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2]")
 	check(t, err)
 	s.config.Role, s.config.Scheduled, s.slurmNames = policy.Launcher, true, map[int]string{0: "n1", 1: "n2"}
-	s.log = newLogger(io.Discard)
-	defer s.log.flush()
+	s.log = journal.NewLogger(io.Discard)
+	defer s.log.Flush()
 	s.findRemovedNodes(t.Context())
 	check(t, os.WriteFile("cut", nil, 0o600))
 	s.requeue()
@@ -70,10 +72,10 @@ func TestGuardsTakeAStepThatDisturbsNoOther(t *testing.T) {
 	} {
 		fakeCommands(t, map[string]string{"srun": "echo slurm " + c.version, "scontrol": "echo '" + c.script + "'"})
 		s := scriptSetup(t)
-		s.Script, s.Restarts, s.cluster, s.log = c.isWhole, 1, &cluster{}, newLogger(io.Discard)
+		s.Script, s.Restarts, s.cluster, s.log = c.isWhole, 1, &cluster.Cluster{}, journal.NewLogger(io.Discard)
 		s.config.Scheduled, s.slurmNames = true, map[int]string{0: "n1", 1: "n2"}
 		s.chooseGuardStep(t.Context())
-		if s.log.flush(); s.guardStep != c.want || (s.obstacle(t.Context(), false) != "") != (c.want == omittedStep) {
+		if s.log.Flush(); s.guardStep != c.want || (s.obstacle(t.Context(), false) != "") != (c.want == omittedStep) {
 			t.Errorf("%+v: got the step %d and the obstacle %q", c, s.guardStep, s.obstacle(t.Context(), false))
 		}
 	}
@@ -91,9 +93,9 @@ func TestNoGuardsRunWhereSwaitMayWaitForThem(t *testing.T) {
 		s, err := prepareWith(t, Options{Command: strings.Fields(c.command)}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-3] "+c.variable)
 		check(t, err)
 		messages := new(strings.Builder)
-		s.config.Scheduled, s.cluster, s.log = true, &cluster{}, newLogger(messages)
+		s.config.Scheduled, s.cluster, s.log = true, &cluster.Cluster{}, journal.NewLogger(messages)
 		s.chooseGuardStep(t.Context())
-		if s.log.flush(); s.guardStep != c.want || strings.Contains(messages.String(), "swait") != (c.want == omittedStep) {
+		if s.log.Flush(); s.guardStep != c.want || strings.Contains(messages.String(), "swait") != (c.want == omittedStep) {
 			t.Errorf("%+v: got the step %d and the messages %q", c, s.guardStep, messages)
 		}
 	}
@@ -107,10 +109,10 @@ func TestOverlappingGuardsWarnOfPlacement(t *testing.T) {
 	}{{"22.05.8", false, true}, {"24.11.5", false, false}, {"24.11.5", true, true}} {
 		fakeCommands(t, map[string]string{"srun": "echo slurm " + c.version, "scontrol": "echo python farm.py"})
 		s, messages := scriptSetup(t), new(strings.Builder)
-		s.Script, s.config.Scheduled, s.cluster, s.log = true, true, &cluster{}, newLogger(messages)
+		s.Script, s.config.Scheduled, s.cluster, s.log = true, true, &cluster.Cluster{}, journal.NewLogger(messages)
 		s.InPlace, s.Getenv = c.inPlace, func(name string) string { return map[string]string{"SLURM_NTASKS": "3"}[name] }
 		s.chooseGuardStep(t.Context())
-		if s.log.flush(); strings.Contains(messages.String(), "--nodelist") != c.want || s.guardStep == omittedStep {
+		if s.log.Flush(); strings.Contains(messages.String(), "--nodelist") != c.want || s.guardStep == omittedStep {
 			t.Errorf("%+v: got the step %d and the messages %q", c, s.guardStep, messages)
 		}
 	}
@@ -126,9 +128,9 @@ func TestGuardsWarnOfPlacementWithoutScript(t *testing.T) {
 			s, err := prepareWith(t, Options{Command: strings.Fields(command)}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-3]")
 			check(t, err)
 			messages := new(strings.Builder)
-			s.config.Scheduled, s.cluster, s.log = true, &cluster{}, newLogger(messages)
+			s.config.Scheduled, s.cluster, s.log = true, &cluster.Cluster{}, journal.NewLogger(messages)
 			s.chooseGuardStep(t.Context())
-			if s.log.flush(); strings.Contains(messages.String(), "pile up") != mayMove || s.guardStep != overlappingStep {
+			if s.log.Flush(); strings.Contains(messages.String(), "pile up") != mayMove || s.guardStep != overlappingStep {
 				t.Errorf("%s with Slurm %s: got the step %d and the messages %q", command, version, s.guardStep, messages)
 			}
 		}
@@ -141,8 +143,8 @@ func TestOnlyRefusalToShrinkBlamesSlurmConf(t *testing.T) {
 		"scontrol": `if [ "$1" = update ]; then echo refused >&2; exit 1; fi`,
 	})
 	s := scriptSetup(t)
-	s.log, s.slurmNames, s.config.Candidates = newLogger(io.Discard), map[int]string{0: "n1", 1: "n2"}, 2
-	defer s.log.flush()
+	s.log, s.slurmNames, s.config.Candidates = journal.NewLogger(io.Discard), map[int]string{0: "n1", 1: "n2"}, 2
+	defer s.log.Flush()
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for ctx, blames := range map[context.Context]bool{t.Context(): true, canceled: false} {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/policy"
 )
@@ -45,11 +46,11 @@ func (s *setup) countStart(p *policy.Plan) {
 		}
 		return
 	}
-	f, err := openOwnFile(path, os.O_WRONLY|os.O_CREATE)
+	f, err := journal.OpenOwnFile(path, os.O_WRONLY|os.O_CREATE)
 	if err == nil {
 		err = errors.Join(f.Truncate(int64(s.earlierRestarts+p.Restarts)), f.Close())
 	}
 	if err != nil {
-		s.log.printf("warning: SLURM_RESTART_COUNT may repeat a value after a requeue: %v; start the job in a writable directory", err)
+		s.log.Printf("warning: SLURM_RESTART_COUNT may repeat a value after a requeue: %v; start the job in a writable directory", err)
 	}
 }

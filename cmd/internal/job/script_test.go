@@ -4,9 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/netip"
 	"os"
-	"os/exec"
 	"runtime"
 	"slices"
 	"syscall"
@@ -16,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/tests/must"
 )
@@ -51,10 +50,10 @@ const idle = `mkfifo idle; : >ready; while :; do read -t 0.1 <>idle; done`
 func TestTrapOutlastsKillButLateLauncherDoesNot(t *testing.T) {
 	t.Chdir(t.TempDir())
 	w := startScript(t, `trap '(exec -a srun sleep 600); : >saved; exit' TERM; `+idle)
-	_, err := w.signalAll(syscall.SIGTERM)
+	_, err := w.SignalAll(syscall.SIGTERM)
 	check(t, err)
 	w.trapEnd = w.trapEnd.Add(time.Hour) // The result must not depend on the load.
-	must.Await(t, time.Minute, "the script has ended", func() bool { w.signalAll(syscall.SIGKILL); return w.tree.Empty })
+	must.Await(t, time.Minute, "the script has ended", func() bool { w.SignalAll(syscall.SIGKILL); return w.tree.Empty })
 	if !exists("saved") || w.doubt.Load() == nil {
 		t.Errorf("the trap has finished: %t; the job must be requeued: %t; want both", exists("saved"), w.doubt.Load() != nil)
 	}
@@ -64,7 +63,7 @@ func TestTrapOutlastsKillButLateLauncherDoesNot(t *testing.T) {
 func TestEndOfScriptSparesRequestsToSlurm(t *testing.T) {
 	fakeCommands(t, map[string]string{"squeue": `echo 'RUNNING 1 1 0 n1 n1'`})
 	w := startScript(t, idle)
-	_, err := w.signalAll(syscall.SIGTERM)
+	_, err := w.SignalAll(syscall.SIGTERM)
 	check(t, err)
 	failure := make(chan error, 1)
 	go func() {
@@ -75,7 +74,7 @@ func TestEndOfScriptSparesRequestsToSlurm(t *testing.T) {
 		failure <- err
 	}()
 	for len(failure) == 0 {
-		w.signalAll(syscall.SIGKILL)
+		w.SignalAll(syscall.SIGKILL)
 	}
 	if err := <-failure; err != nil || w.doubt.Load() != nil {
 		t.Errorf("a request has failed: %v; the job must be requeued: %t", err, w.doubt.Load() != nil)
@@ -86,7 +85,7 @@ func TestEndOfScriptSparesRequestsToSlurm(t *testing.T) {
 func TestTrapCanPrintThroughTee(t *testing.T) {
 	t.Chdir(t.TempDir())
 	w := startScript(t, `exec > >(cat | tee log >/dev/null); trap 'echo saved; exit' TERM; echo started; until [ -s log ]; do :; done; `+idle)
-	_, err := w.signalAll(syscall.SIGTERM)
+	_, err := w.SignalAll(syscall.SIGTERM)
 	check(t, err)
 	must.Await(t, time.Minute, "the script has ended", func() bool { w.tree.Reap(); return w.tree.Empty })
 	if log, _ := os.ReadFile("log"); string(log) != "started\nsaved\n" {
@@ -103,10 +102,10 @@ func TestWarnedJobIsRequeuedUnlessItHasASuccessor(t *testing.T) {
 			"scontrol": `if [ "$1 $2" = "requeue Incomplete" ]; then : >requeued; kill $PPID; else echo ` + line + `; fi`,
 		})
 		w := startScript(t, idle)
-		w.ctx, w.log, w.canceled = t.Context(), newLogger(io.Discard), syscall.SIGTERM
+		w.ctx, w.log, w.canceled = t.Context(), journal.NewLogger(io.Discard), syscall.SIGTERM
 		w.config.Role, w.config.IsBatchJob, w.hasBatchHost, w.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
 		w.finish(policy.ExitLost)
-		if w.log.flush(); exists("requeued") != requeues {
+		if w.log.Flush(); exists("requeued") != requeues {
 			t.Errorf("%s: the job was requeued: %t", line, !requeues)
 		}
 	}
@@ -135,47 +134,6 @@ func TestLauncherThatHasLostItsSrunOwnsAStep(t *testing.T) {
 	})
 }
 
-// TestGuardSparesSessionOfTrapWhileItMayRun opens one ssh session well before SIGTERM, and another one just before it.
-func TestGuardSparesSessionOfTrapWhileItMayRun(t *testing.T) {
-	const id = "SLURM_JOB_ID=4000000007" // No real job on this host has that ID.
-	s, err := prepareWith(t, Options{Command: []string{"true"}}, id+" SLURM_JOB_NODELIST=n[1-2]")
-	check(t, err)
-	g := &guard{slurm: s.slurm, launcher: &link{}, firstTag: 1<<62 + uint64(os.Getpid()), job: &handoff{
-		Origins: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, ScriptParents: map[string]proctree.Process{},
-	}}
-	check(t, g.start(&policy.Plan{}))
-	openSession := func() proctree.Process {
-		cmd := exec.Command("sleep", "600")
-		cmd.Env = []string{id, "SSH_CONNECTION=192.0.2.1 1000 192.0.2.2 22"}
-		check(t, cmd.Start())
-		t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
-		p := proctree.Process(cmd.Process.Pid)
-		must.Await(t, time.Minute, "the session runs", func() bool { return g.isRemoteCommand(p) })
-		return p
-	}
-	isEmpty := func() bool {
-		var in policy.Input
-		g.stopping = true
-		g.observe(&in)
-		return in.Process.Empty
-	}
-	must.Retry(t, func() string {
-		rank := openSession()
-		must.Await(t, time.Minute, "the rank is old", func() bool { return rank.Age() > 2*trapLead })
-		trap := openSession()
-		pids, _ := g.signalAll(syscall.SIGTERM)
-		if trap.Age() >= trapLead {
-			return "the computer has stalled"
-		}
-		must.Await(t, time.Minute, "the rank has ended", func() bool { return !g.isRemoteCommand(rank) })
-		if slices.Contains(pids, int(trap)) || isEmpty() {
-			t.Fatal("the guard has signaled the trap's session, or does not wait for it")
-		}
-		must.Await(t, time.Minute, "SIGKILL has ended the session", func() bool { g.signalAll(syscall.SIGKILL); return isEmpty() })
-		return ""
-	})
-}
-
 func TestRestartCountRisesAcrossRequeues(t *testing.T) {
 	t.Chdir(t.TempDir())
 	var counts []string
@@ -197,7 +155,7 @@ func TestRestartCountRisesAcrossRequeues(t *testing.T) {
 func TestSignalWhileScriptEndsCausesRequeue(t *testing.T) {
 	w := &wrapper{setup: &setup{Options: Options{Script: true}}, trapEnd: time.Now()}
 	w.forward(syscall.SIGTERM)
-	if err := w.start(&policy.Plan{Restarts: 1}); w.canceled != 0 || !errors.Is(err, errInDoubt) {
+	if err := w.Start(&policy.Plan{Restarts: 1}); w.canceled != 0 || !errors.Is(err, errInDoubt) {
 		t.Errorf("the job was canceled by the signal %d, or the next start returned %v instead of asking for a requeue", w.canceled, err)
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/handoff"
+	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/shell"
 	"rollcall/cmd/internal/job/slurm"
@@ -62,7 +64,7 @@ func (s *setup) printScriptCode() error {
 }
 
 func (s *setup) warnUnprotected(cause error) {
-	s.log.printf("warning: the script runs unprotected: %v", cause)
+	s.log.Printf("warning: the script runs unprotected: %v", cause)
 }
 
 // scriptCode returns the code that replaces the given command of a shell with a wrapper.
@@ -81,13 +83,13 @@ func (s *setup) scriptCode(command []string) (string, error) {
 		return "", errors.New("the C shell cannot pass on an argument that contains ! or a newline; remove that character")
 	}
 	if repeated != "" {
-		s.log.printf("warning: the commands above the line with --script run twice, such as %.80q; move that line to the top", repeated)
+		s.log.Printf("warning: the commands above the line with --script run twice, such as %.80q; move that line to the top", repeated)
 	}
 	if readsProfile(command) {
-		s.log.printf("warning: the shell reads its startup files twice, because the line with --script starts it again")
+		s.log.Printf("warning: the shell reads its startup files twice, because the line with --script starts it again")
 	}
 	if script.Has(signalsOwnGroup) {
-		s.log.printf("warning: the script does not lead its process group below the wrapper, so $$ names no group; use kill 0 instead")
+		s.log.Printf("warning: the script does not lead its process group below the wrapper, so $$ names no group; use kill 0 instead")
 	}
 	return code, nil
 }
@@ -228,20 +230,20 @@ func (s *setup) checkSignals(ctx context.Context) {
 		return
 	}
 	if setting := s.slurm.SignalsAllProcesses(ctx); setting != "" {
-		s.log.printf("warning: the script can get SIGTERM twice when Slurm ends the job, because Slurm has %s; "+
+		s.log.Printf("warning: the script can get SIGTERM twice when Slurm ends the job, because Slurm has %s; "+
 			"make a trap for that signal ignore the second one", setting)
 	}
 }
 
 // runUnprotected replaces a wrapper that could not start its script with that script.
 func (o *Options) runUnprotected(cause error) error {
-	s := &setup{log: newLogger(o.Stderr)}
+	s := &setup{log: journal.NewLogger(o.Stderr)}
 	s.warnUnprotected(cause)
-	s.log.flush()
+	s.log.Flush()
 	set := map[string]string{}
 	if job, _ := slurm.FromEnvironment(o.Getenv); job != nil && len(job.Nodes()) > 0 {
-		set = jobVariables(job.Nodes(), 0, 0)
+		set = handoff.JobVariables(job.Nodes(), 0, 0)
 	}
 	set[scriptVariable] = o.Getenv("SLURM_JOB_ID")
-	return proctree.Become(o.Command, withVariables(os.Environ(), set))
+	return proctree.Become(o.Command, handoff.WithVariables(os.Environ(), set))
 }

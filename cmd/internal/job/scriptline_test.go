@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/shell"
 )
 
@@ -66,10 +67,10 @@ func TestLineWarnsOfSignalsToTheScriptsOwnGroup(t *testing.T) {
 	} {
 		fakeCommands(t, map[string]string{"job": scriptLine + "\n" + body})
 		messages := new(strings.Builder)
-		s := &setup{Options: Options{Getenv: os.Getenv}, log: newLogger(messages)}
+		s := &setup{Options: Options{Getenv: os.Getenv}, log: journal.NewLogger(messages)}
 		_, err := s.scriptCode([]string{"bash", "job"})
 		check(t, err)
-		if s.log.flush(); strings.Contains(messages.String(), "process group") != want {
+		if s.log.Flush(); strings.Contains(messages.String(), "process group") != want {
 			t.Errorf("%s: got the messages %q", body, messages)
 		}
 	}

@@ -3,13 +3,13 @@ package job
 import (
 	"cmp"
 	"context"
-	"net"
 	"net/netip"
 	"slices"
 	"time"
 
 	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/launch"
+	"rollcall/cmd/internal/job/ledger"
 )
 
 // A rank that ssh has started inherits nothing from its job, so a guard takes the user's new sessions from the batch
@@ -22,65 +22,7 @@ const (
 	sessionPollTime = time.Second
 	// connectTime is how long a process counts as new.
 	connectTime = 10 * time.Second
-	// addressesMax limits the number of a host's addresses that a launcher and a guard send each other.
-	addressesMax = 64
-	// connectionsMax limits the number of connections that a guard gets.
-	connectionsMax = 1024
 )
-
-// ports holds the ports of a connection on the launcher's host and on a guard's host.
-type ports [2]uint16
-
-func portsOf(c proctree.Connection) ports { return ports{c.From.Port(), c.To.Port()} }
-
-// ownSessions is what a launcher reports to a guard about the sessions on the guard's node.
-type ownSessions struct {
-	IsShared    bool    `json:"shared,omitempty"`      // IsShared is true once the launcher's host is shared.
-	Connections []ports `json:"connections,omitempty"` // Connections lists the job's connections if IsShared is true.
-}
-
-// contains reports whether a session from the launcher's host belongs to the job. It accepts a nil receiver, which
-// stands for a launcher that has not answered yet.
-func (o *ownSessions) contains(session proctree.Connection) bool {
-	return o != nil && (!o.IsShared || slices.Contains(o.Connections, portsOf(session)))
-}
-
-// connectionTable holds the connections that a job has opened, for each remote address, with the newest first. It is
-// nil while the launcher's host is not shared.
-type connectionTable map[netip.Addr][]ports
-
-// add reports whether it has changed the table. If there are too many connections, it prefers those to low ports, on
-// which remote shells listen.
-func (t connectionTable) add(open []proctree.Connection) (hasChanged bool) {
-	slices.SortFunc(open, func(a, b proctree.Connection) int { return cmp.Compare(b.To.Port(), a.To.Port()) })
-	for _, c := range open {
-		old := t[c.To.Addr()]
-		hasChanged = hasChanged || !slices.Contains(old, portsOf(c))
-		list := slices.Insert(slices.DeleteFunc(old, func(p ports) bool { return p == portsOf(c) }), 0, portsOf(c))
-		t[c.To.Addr()] = list[:min(len(list), connectionsMax)]
-	}
-	return hasChanged
-}
-
-// sessionsTo returns the report for a guard whose host has the given addresses.
-func (t connectionTable) sessionsTo(addresses []netip.Addr) ownSessions {
-	var list []ports
-	for _, address := range addresses {
-		list = append(list, t[address]...)
-	}
-	return ownSessions{IsShared: t != nil, Connections: list[:min(len(list), connectionsMax)]}
-}
-
-// localAddresses returns the addresses of the local host.
-func localAddresses() (addresses []netip.Addr) {
-	networks, _ := net.InterfaceAddrs() // Without addresses, guards find only the ranks that Slurm has started.
-	for _, network := range networks {
-		if prefix, err := netip.ParsePrefix(network.String()); err == nil && !prefix.Addr().IsLinkLocalUnicast() {
-			addresses = append(addresses, prefix.Addr())
-		}
-	}
-	return addresses[:min(len(addresses), addressesMax)]
-}
 
 // sessionWatch watches the processes on a launcher's host.
 type sessionWatch struct {
@@ -97,7 +39,7 @@ func (s *setup) watchSessions(ctx context.Context) *sessionWatch {
 	if s.line != nil || !s.hasBatchHost || !s.ownsJob() || launch.IsSrun(s.Command) {
 		return nil
 	}
-	w := &sessionWatch{setup: s, origins: localAddresses(), requests: make(chan chan struct{}, 1)}
+	w := &sessionWatch{setup: s, origins: ledger.LocalAddresses(), requests: make(chan chan struct{}, 1)}
 	go func() {
 		for w.check(false); ctx.Err() == nil; {
 			select {
@@ -152,7 +94,7 @@ func (w *sessionWatch) examine(examinesAll bool) {
 		w.isShared, examined = true, all
 	}
 	if w.isShared {
-		w.server.addConnections(proctree.Connections(slices.DeleteFunc(examined, func(p proctree.Process) bool { return !w.isOwn(p) })))
+		w.server.AddConnections(proctree.Connections(slices.DeleteFunc(examined, func(p proctree.Process) bool { return !w.isOwn(p) })))
 	}
 }
 

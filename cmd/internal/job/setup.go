@@ -6,33 +6,37 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net"
 	"os"
 	"slices"
 	"strconv"
 	"sync/atomic"
 
-	"rollcall/cmd/internal/host/names"
+	"rollcall/cmd/internal/job/cluster"
+	"rollcall/cmd/internal/job/guard"
+	"rollcall/cmd/internal/job/handoff"
 	"rollcall/cmd/internal/job/hostfile"
+	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/launch"
+	"rollcall/cmd/internal/job/ledger"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/cmd/internal/job/private"
 	"rollcall/cmd/internal/job/slurm"
+	"rollcall/view/hostlist"
 )
 
 // setup is everything that a wrapper works out before it starts the command.
 type setup struct {
 	Options
-	log    *logger
+	log    *journal.Logger
 	config policy.Config
 	hosts  *hostfile.File // hosts has the job's nodes as the user wrote them, in the order of config.Nodes.
 
-	outer   *handoff     // outer is nil unless the wrapper runs below another one.
-	guard   net.Conn     // guard is nil unless an inner wrapper stays around a rank that has a guard.
-	slurm   *slurm.Job   // slurm is nil outside a Slurm job.
-	line    *launch.Line // line is nil unless the command is a launcher that the wrapper can adjust.
-	unclear error        // unclear says why the line of a known launcher cannot be adjusted, or is nil.
-	cluster *cluster     // cluster is nil if no node is watched.
+	outer   *handoff.Handoff // outer is nil unless the wrapper runs below another one.
+	guard   *guard.Admission // guard is nil unless an inner wrapper stays around a rank that has a guard.
+	slurm   *slurm.Job       // slurm is nil outside a Slurm job.
+	line    *launch.Line     // line is nil unless the command is a launcher that the wrapper can adjust.
+	unclear error            // unclear says why the line of a known launcher cannot be adjusted, or is nil.
+	cluster *cluster.Cluster // cluster is nil if no node is watched.
 	// private is nil unless the wrapper has started a cluster for the job.
 	private *private.Cluster
 	// slurmNames maps the index of each node that belongs to the Slurm job to its name there.
@@ -54,19 +58,19 @@ type setup struct {
 
 	// hasFailedBeforeLoss is true if the last command had failed by itself when the wrapper began to end it.
 	hasFailedBeforeLoss bool
-	isSpeaker           bool     // isSpeaker is the result of speaksForJob for the current plan.
-	journal             *journal // journal is nil if no node is watched.
+	isSpeaker           bool             // isSpeaker is the result of speaksForJob for the current plan.
+	journal             *journal.Journal // journal is nil if no node is watched.
 
-	directory *directory // directory is nil unless the wrapper is a peer.
-	server    *server    // server is nil unless the wrapper is a launcher that watches its nodes.
+	directory *ledger.Directory // directory is nil unless the wrapper is a peer.
+	server    *ledger.Server    // server is nil unless the wrapper is a launcher that watches its nodes.
 	// sessions is nil unless the wrapper is a launcher whose guards take ssh sessions for ranks.
 	sessions *sessionWatch
 }
 
 // newSetup reads the environment.
-func newSetup(o Options, log *logger) (s *setup, err error) {
+func newSetup(o Options, log *journal.Logger) (s *setup, err error) {
 	s = &setup{Options: o, log: log}
-	s.outer, err = readHandoff(o.Getenv)
+	s.outer, err = handoff.Read(o.Getenv)
 	if s.chooseSocket(); s.ignoresOuter() {
 		s.outer = nil
 	}
@@ -85,7 +89,7 @@ func (s *setup) ignoresOuter() bool {
 	if s.outer == nil || !s.outer.InPlace || s.outer.Replace {
 		return false
 	}
-	if s.namesNodes() || batchID(s.Getenv) != "" || len(s.Command) == 0 {
+	if s.namesNodes() || handoff.BatchID(s.Getenv) != "" || len(s.Command) == 0 {
 		return true
 	}
 	line, _ := launch.Parse(s.Command, s.Getenv)
@@ -96,7 +100,7 @@ func (s *setup) ignoresOuter() bool {
 func (o *Options) namesNodes() bool { return o.Nodes != nil || o.Hostfile != "" }
 
 // prepare finds the job's nodes and the wrapper's role. It changes nothing outside the process, except that it may
-// start a private cluster.
+// Start a private cluster.
 func (s *setup) prepare(ctx context.Context) (err error) {
 	if s.outer != nil {
 		return s.prepareNested(ctx)
@@ -114,7 +118,7 @@ func (s *setup) prepare(ctx context.Context) (err error) {
 	if s.cluster, err = s.findCluster(ctx); ctx.Err() != nil {
 		return ctx.Err()
 	} else if err != nil {
-		s.log.printf("warning: the job's nodes are not watched: %v", err)
+		s.log.Printf("warning: the job's nodes are not watched: %v", err)
 		s.watchNothing(s.hosts.Hosts)
 	} else {
 		s.watchKnownNodes(ctx)
@@ -123,7 +127,7 @@ func (s *setup) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	if s.cluster != nil {
-		s.cluster.watch(&s.config)
+		s.cluster.Watch(&s.config)
 	}
 	s.findRemovedNodes(ctx)
 	s.chooseGuardStep(ctx)
@@ -213,17 +217,7 @@ func (s *setup) watchNothing(hosts []string) {
 	for _, name := range hosts {
 		s.config.Nodes = append(s.config.Nodes, policy.Node{Name: name})
 	}
-	s.config.Candidates, s.config.Self = len(hosts), s.findLocalHost(hosts)
-}
-
-// findLocalHost returns the position of the local host without asking a daemon, or -1.
-func (o *Options) findLocalHost(hosts []string) int {
-	known := names.Hosts{}
-	for _, name := range hosts {
-		known.Add(name)
-	}
-	hostname, _ := os.Hostname()
-	return slices.Index(hosts, cmp.Or(known.Find(o.Getenv("SLURMD_NODENAME")), known.Find(hostname)))
+	s.config.Candidates, s.config.Self = len(hosts), hostfile.FindLocal(hosts, s.Getenv)
 }
 
 func (s *setup) applyLimits() error {
@@ -315,4 +309,59 @@ func (s *setup) description() string {
 		text += " --avoid-degraded"
 	}
 	return text + "\n"
+}
+
+// watchKnownNodes matches the job's nodes with the cluster's, and adds the local node if the job does not list it.
+func (s *setup) watchKnownNodes(ctx context.Context) {
+	var slurmNodes []string
+	if s.slurm != nil && (!s.namesNodes() || s.line != nil) {
+		slurmNodes = s.slurm.Nodes()
+	}
+	members, hostNames := s.cluster.Identify(ctx, slices.Concat(s.hosts.Hosts, slurmNodes), s.slurm)
+	s.hostNames = hostNames
+	s.matchNodes(members, slurmNodes)
+}
+
+func (s *setup) matchNodes(members cluster.Names, slurmNodes []string) {
+	c := &s.config
+	var keys, unknown []string
+	positions := map[string]int{}
+	for _, written := range s.hosts.Hosts {
+		n := members.Node(written)
+		keys = append(keys, n.Name)
+		if _, listed := positions[n.Name]; listed {
+			continue
+		}
+		if positions[n.Name], c.Nodes = len(c.Nodes), append(c.Nodes, n); !n.Watched {
+			unknown = append(unknown, written)
+		}
+	}
+	s.hosts.Merge(keys)
+	if len(unknown) > 0 {
+		s.log.Printf("warning: %s not watched, because Rollcall has never had a member of that name or address; rollcall view lists the names",
+			hostlist.Fold(unknown))
+	}
+	c.Candidates, c.Timing = len(c.Nodes), s.cluster.Timing
+	if _, listed := positions[s.cluster.Self]; !listed {
+		positions[s.cluster.Self], c.Nodes = len(c.Nodes), append(c.Nodes, policy.Node{Name: s.cluster.Self, Watched: true})
+	}
+	if c.Self = positions[s.cluster.Self]; s.Grace != nil {
+		c.Grace = *s.Grace
+	}
+	if slurmNodes != nil {
+		s.slurmNames = map[int]string{}
+	}
+	for _, name := range slurmNodes {
+		if i, listed := positions[members.Node(name).Name]; listed {
+			s.slurmNames[i] = name
+		}
+	}
+}
+
+// reportsFindings reports whether this wrapper is the one that logs the findings about a plan.
+func (s *setup) reportsFindings(p *policy.Plan) bool {
+	if s.config.Role == policy.Rank {
+		return s.outer == nil && cmp.Or(s.Getenv("PMIX_RANK"), s.Getenv("PMI_RANK"), s.Getenv("SLURM_PROCID"), "0") == "0"
+	}
+	return s.speaksForJob(p)
 }

@@ -8,8 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"rollcall/cmd/internal/host/names"
+	"rollcall/cmd/internal/job/cluster"
+	"rollcall/cmd/internal/job/handoff"
 	"rollcall/cmd/internal/job/hostfile"
+	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/view/hostlist"
 )
@@ -25,8 +27,8 @@ func prepareWith(t *testing.T, o Options, environment string) (*setup, error) {
 		}
 		return ""
 	}
-	log := newLogger(io.Discard)
-	defer log.flush()
+	log := journal.NewLogger(io.Discard)
+	defer log.Flush()
 	s, err := newSetup(o, log)
 	if err != nil {
 		return nil, err
@@ -37,10 +39,10 @@ func prepareWith(t *testing.T, o Options, environment string) (*setup, error) {
 func TestRoleAndNodesFollowTheEnvironment(t *testing.T) {
 	t.Chdir(t.TempDir())
 	check(t, os.WriteFile("pbs", []byte("p1\np1\np2\n"), 0o600))
-	outer := &setup{Options: Options{Getenv: func(string) string { return "7" }}, cluster: &cluster{}}
+	outer := &setup{Options: Options{Getenv: func(string) string { return "7" }}, cluster: &cluster.Cluster{}}
 	outer.hosts, _ = hostfile.FromNames([]string{"n9", "n2", "n3"})
 	outer.config.Nodes = []policy.Node{{Name: "n9"}, {Name: "n2"}, {Name: "n3"}}
-	nested := " ROLLCALL_JOB=" + outer.newHandoff(&policy.Plan{Nodes: []int{0, 2}}).encode()
+	nested := " ROLLCALL_JOB=" + outer.newHandoff(&policy.Plan{Nodes: []int{0, 2}}).Encode()
 	const slurm = "SLURM_JOB_NODELIST=n[1-3] SLURMD_NODENAME=n2 "
 	const step = slurm + "SLURM_JOB_ID=7 SLURM_STEP_ID=0 SLURM_STEP_NUM_TASKS=2 SLURM_STEP_NODELIST=n[2-3]"
 	for _, c := range []struct {
@@ -127,55 +129,11 @@ func TestWrapperIsInChargeOnlyOfWholeAllocation(t *testing.T) {
 	for line, want := range map[string]bool{"srun ./app": true, "srun -w n2 ./app": false} {
 		s, err := prepareWith(t, Options{Restarts: 1, Command: strings.Fields(line)}, job)
 		check(t, err)
-		s.cluster, s.config.Nodes = &cluster{self: "n1", members: names.Hosts{}}, nil
-		s.cluster.members.Add("n1")
-		s.cluster.members.Add("n2")
+		s.cluster, s.config.Nodes = &cluster.Cluster{Self: "n1"}, nil
 		s.config.Scheduled = true
-		if s.watchKnownNodes(t.Context()); s.usesAllNodes() != want || s.ownsJob() != want {
+		if s.matchNodes(cluster.Names{"n1": "n1", "n2": "n2"}, s.slurm.Nodes()); s.usesAllNodes() != want || s.ownsJob() != want {
 			t.Errorf("%s: got %t", line, !want)
 		}
-	}
-}
-
-func TestLedgerKeepsTheFirstPlan(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "job")
-	for self := range 2 {
-		l, err := joinDirectory(dir, "options", self, 3)
-		check(t, err)
-		snapshot, err := l.sync(t.Context(), &policy.Sync{Stopped: true, Restarts: self, Proposal: &policy.Plan{Restarts: 1, Nodes: []int{self}}})
-		check(t, err)
-		if !slices.Equal(snapshot.Plan.Nodes, []int{0}) || len(snapshot.Stopped) != self {
-			t.Errorf("peer %d read the plan %+v, which %v have stopped", self, snapshot.Plan, snapshot.Stopped)
-		}
-	}
-	if _, err := joinDirectory(dir, "other options", 2, 3); err == nil {
-		t.Error("a wrapper with other options has joined")
-	}
-}
-
-func TestDirectoryReportsPeersThatMayKeepRunning(t *testing.T) {
-	dir := t.TempDir()
-	l, err := joinDirectory(dir, "options", 0, 2)
-	check(t, err)
-	if _, err := joinDirectory(dir, "options", 0, 2); err == nil {
-		t.Error("a second wrapper on the node has joined")
-	}
-	check(t, l.mark("joined.1")) // A peer of release 0.4 leaves only this file.
-	check(t, l.markUnfenced())
-	for _, want := range [][]int{{0, 1}, {1}} {
-		snapshot, err := l.sync(t.Context(), &policy.Sync{Permit: len(want) == 2})
-		if check(t, err); !slices.Equal(snapshot.Permitted, want) || !slices.Equal(snapshot.Unfenced, []int{0}) || snapshot.Stopping {
-			t.Errorf("got %+v, want permits for %v", snapshot, want)
-		}
-	}
-}
-
-func TestDirectoryReportsPeersThatHaveNotJoined(t *testing.T) {
-	l, err := joinDirectory(t.TempDir(), "options", 1, 3)
-	check(t, err)
-	snapshot, err := l.sync(t.Context(), &policy.Sync{})
-	if check(t, err); !slices.Equal(snapshot.Missing, []int{0, 2}) {
-		t.Errorf("got %+v", snapshot)
 	}
 }
 
@@ -186,8 +144,8 @@ func TestOnlyUnusableDefaultDirectoryLetsJobRun(t *testing.T) {
 	for _, dir := range []string{"", "given"} {
 		s, err := prepareWith(t, Options{Restarts: 1, Dir: dir, Command: []string{"true"}}, task)
 		check(t, err)
-		s.log = newLogger(io.Discard)
-		defer s.log.flush()
+		s.log = journal.NewLogger(io.Discard)
+		defer s.log.Flush()
 		if err := s.joinPeers(); (err == nil) != (dir == "") || err == nil && (s.config.Role != policy.Rank || s.config.Restarts > 0) {
 			t.Errorf("--job-dir %q: got the role %d, %v", dir, s.config.Role, err)
 		}
@@ -207,7 +165,7 @@ func TestDryRunShowsTheRestartOrTheObstacle(t *testing.T) {
 		var out strings.Builder
 		s, err := prepareWith(t, Options{Restarts: 1, MinNodes: 1, Command: strings.Fields(line), Stdout: &out}, job)
 		check(t, err)
-		s.cluster = &cluster{}
+		s.cluster = &cluster.Cluster{}
 		if err := s.describe(t.Context()); err != nil {
 			out.WriteString(err.Error())
 		}
@@ -238,7 +196,7 @@ func TestJobKeepsItsSizeWithoutMinNodes(t *testing.T) {
 		c.options.Restarts, c.options.Command = 1, strings.Fields(c.line)
 		s, err := prepareWith(t, c.options, job+c.tasks)
 		check(t, err)
-		s.cluster = &cluster{}
+		s.cluster = &cluster.Cluster{}
 		if got := s.describeRestart(); !strings.Contains(got, c.want) {
 			t.Errorf("%s with %s: got %q, want %q", c.line, c.tasks, got, c.want)
 		}
@@ -270,16 +228,6 @@ func TestRestartHidesLostNodeFromSlurm(t *testing.T) {
 	}
 }
 
-func TestNameOfInterfaceFindsItsHost(t *testing.T) {
-	c := &cluster{members: names.Hosts{}}
-	c.members.Add("n01")
-	for host, want := range map[string]string{"n01-ib0": "n01", "N01-IB.example.org": "n01", "n01-vm": "", "n02-ib0": ""} {
-		if got := c.findByName(host); got != want {
-			t.Errorf("%s: got %q, want %q", host, got, want)
-		}
-	}
-}
-
 func TestFoldInOrderKeepsTheOrder(t *testing.T) {
 	names := []string{"n08", "n09", "n10", "n01", "n02", "gpu1"}
 	folded := hostfile.FoldInOrder(names)
@@ -288,18 +236,9 @@ func TestFoldInOrderKeepsTheOrder(t *testing.T) {
 	}
 }
 
-func FuzzHandoff(f *testing.F) {
-	f.Add([]byte(`{"hosts":"n[1-2]","nodes":"n[1-2],login","unwatched":"n2","grace_ns":5}`))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		if h, err := decodeHandoff(handoffEncoding.EncodeToString(data)); err == nil {
-			jobVariables(h.hosts, 0, h.Restarts)
-		}
-	})
-}
-
 // TestWrapperBelowJobInPlaceIgnoresItOnlyWithNodes has launchers that ssh starts on each node, outside Slurm.
 func TestWrapperBelowJobInPlaceIgnoresItOnlyWithNodes(t *testing.T) {
-	environment := "ROLLCALL_JOB=" + (&handoff{Hosts: "n1,n2", Nodes: "n1,n2", InPlace: true}).encode()
+	environment := "ROLLCALL_JOB=" + (&handoff.Handoff{Hosts: "n1,n2", Nodes: "n1,n2", InPlace: true}).Encode()
 	for command, want := range map[string]policy.Role{
 		"./app":                                policy.Rank,
 		"torchrun --nproc-per-node 4 train.py": policy.Rank,

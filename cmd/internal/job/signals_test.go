@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/tests/must"
 )
@@ -86,7 +87,7 @@ func TestSignalBeforeRestartRequeuesJob(t *testing.T) {
 			defer unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
 			s, messages := scriptSetup(t), new(strings.Builder)
 			s.Script, s.Command, s.Restarts = !c.isOneLine, []string{"sleep", "5"}, 2
-			s.log, s.hasBatchHost, s.slurmNames = newLogger(messages), true, map[int]string{0: "n1", 1: "n2"}
+			s.log, s.hasBatchHost, s.slurmNames = journal.NewLogger(messages), true, map[int]string{0: "n1", 1: "n2"}
 			s.config.Role, s.config.Scheduled, s.config.IsBatchJob = policy.Launcher, true, true
 			s.config.First, s.config.Restarts, s.config.MinNodes, s.config.Removed = 1, 2, 1, []int{1}
 			if c.isOneLine { // The wrapper has recorded the loss of n2 as handled.
@@ -96,7 +97,7 @@ func TestSignalBeforeRestartRequeuesJob(t *testing.T) {
 			}
 			result, err := s.wrap(t.Context(), signals)
 			check(t, err)
-			s.log.flush()
+			s.log.Flush()
 			if requeues, _ := os.ReadFile("requeues"); len(requeues) != c.requeues || !exists("sent") {
 				t.Errorf("got %d requeues, want %d; sent: %t; result: %+v; log:\n%s", len(requeues), c.requeues, exists("sent"), result, messages)
 			}
@@ -130,13 +131,13 @@ func TestIgnoredWarningAllowsRestart(t *testing.T) {
 func restartAfterWarning(t *testing.T) error {
 	t.Chdir(t.TempDir())
 	w := startScript(t, idle)
-	w.log, w.input, w.Command = newLogger(io.Discard), &input{}, []string{"true"}
+	w.log, w.input, w.Command = journal.NewLogger(io.Discard), &input{}, []string{"true"}
 	w.config.IsBatchJob = true
-	defer w.log.flush()
-	_, err := w.signalAll(syscall.SIGTERM)
+	defer w.log.Flush()
+	_, err := w.SignalAll(syscall.SIGTERM)
 	check(t, err)
 	must.Await(t, time.Minute, "the script has ended", func() bool { w.tree.Reap(); return w.tree.Empty })
 	w.forward(syscall.SIGUSR1)
 	defer w.removeHostfile()
-	return w.start(&policy.Plan{Restarts: 1, Nodes: []int{0}})
+	return w.Start(&policy.Plan{Restarts: 1, Nodes: []int{0}})
 }

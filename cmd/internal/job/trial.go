@@ -54,7 +54,7 @@ func (w *wrapper) beginTrial(p *policy.Plan, env []string) []string {
 	ctx, cancel := context.WithCancel(w.ctx)
 	t := &trial{cancel: cancel}
 	w.trial = t
-	fail := func(why string) { w.loop.post(ctx, func(*policy.Input) { t.failure = why }) }
+	fail := func(why string) { w.loop.Post(ctx, func(*policy.Input) { t.failure = why }) }
 	if w.config.Role == policy.Launcher && w.hasBatchHost {
 		go w.watchSteps(ctx, func() []int { return w.askForStepOwners(ctx) }, fail)
 	}
@@ -136,7 +136,7 @@ func (w *wrapper) stepOwners() []int {
 // askForStepOwners calls stepOwners in the loop's goroutine. It returns nil if ctx is done first.
 func (w *wrapper) askForStepOwners(ctx context.Context) []int {
 	answer := make(chan []int, 1)
-	w.loop.post(ctx, func(*policy.Input) { answer <- w.stepOwners() })
+	w.loop.Post(ctx, func(*policy.Input) { answer <- w.stepOwners() })
 	select {
 	case owners := <-answer:
 		return owners
@@ -150,7 +150,7 @@ func (w *wrapper) askForStepOwners(ctx context.Context) []int {
 func (s *setup) requeueAtTimeLimit(ctx context.Context) {
 	if s.slurm.AwaitTimeLimit(ctx) {
 		if outcome, err := s.slurm.Requeue(ctx, false); outcome != "" && err == nil {
-			s.log.printf("requeued the job, because its restart has used up its time limit")
+			s.log.Printf("requeued the job, because its restart has used up its time limit")
 		}
 	}
 }
@@ -165,6 +165,6 @@ func (w *wrapper) endFailedRestart() bool {
 	case w.hasAnsweredWarning(): // The successor does the rest of the work.
 		return false
 	}
-	w.log.printf("the restarted command has failed")
+	w.log.Printf("the restarted command has failed")
 	return w.requeue() || w.tree.Status == 0 // The script's 0 must not pass for a success.
 }

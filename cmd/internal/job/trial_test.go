@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/tests/must"
 )
@@ -65,8 +66,8 @@ func TestUnclearRestartFailsIfItCannotBeRequeued(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			fakeCommands(t, map[string]string{"squeue": "echo " + c.status, "scontrol": "echo srun app"})
 			w, l := startScript(t, ": >ready"), newLauncherWatch()
-			w.ctx, w.log, w.trial = t.Context(), newLogger(io.Discard), &trial{launchers: l}
-			defer w.log.flush()
+			w.ctx, w.log, w.trial = t.Context(), journal.NewLogger(io.Discard), &trial{launchers: l}
+			defer w.log.Flush()
 			w.config.Role, w.slurmNames = policy.Launcher, map[int]string{0: "n1"}
 			l.isRestart, l.running[1] = true, &launcherRun{argv: []string{"srun", "app"}, hasStep: true}
 			if !c.isRunning {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -16,7 +17,10 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/cluster"
 	"rollcall/cmd/internal/job/launch"
+	"rollcall/cmd/internal/job/ledger"
+	"rollcall/cmd/internal/job/loop"
 	"rollcall/cmd/internal/job/policy"
 )
 
@@ -31,7 +35,7 @@ type wrapper struct {
 	tree     *proctree.Tree // tree is nil before the first start.
 	hostfile *os.File       // hostfile is the generated host file, or nil.
 	canceled syscall.Signal // canceled is the signal that asked the wrapper to end, or 0.
-	findings findingsWatch
+	findings cluster.FindingsWatch
 	trial    *trial // trial is nil before the first restart, and outside Slurm.
 
 	terminated []int     // terminated lists the processes that existed at the last SIGTERM.
@@ -53,7 +57,7 @@ type wrapper struct {
 	rejoinGroup func()
 
 	ctx      context.Context // ctx is done when the wrapper has finished.
-	loop     *loop
+	loop     *loop.Loop
 	probedAt time.Time      // probedAt is the last time at which the wrapper made Slurm contact the job's nodes.
 	requests sync.WaitGroup // requests waits for the requests to Slurm that run in the background.
 }
@@ -64,7 +68,7 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	s.chooseWaits(preparation)
-	l := newLoop(s.log)
+	l := loop.New(s.log)
 	w := &wrapper{setup: s, input: &input{}, ctx: ctx, loop: l}
 	defer w.removeHostfile()
 	defer w.stopWatchingLaunchers()
@@ -73,7 +77,7 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 	}
 	s.openJournal()
 	defer s.summarize()
-	l.journal, w.hasGuardService = s.journal, s.server != nil
+	l.Journal, w.hasGuardService = s.journal, s.server != nil
 	if s.config.Role == policy.Rank && s.config.Self >= s.config.MaxNodes && s.hasDefaultDir {
 		return Result{}, nil // No restart needs this spare.
 	}
@@ -86,11 +90,11 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 	}
 	go w.receiveSignals(ctx, l, signals, childSignals())
 	debug.FreeOSMemory() // The preparation may have decoded the view of a large cluster.
-	exit, err := l.run(ctx, s.config)
+	exit, err := l.Run(ctx, s.config)
 	w.hasGuardService = false
 	w.trial.stopWatching()
 	if w.requests.Wait(); s.server != nil {
-		s.server.end()
+		s.server.End()
 		w.guards.awaitExit()
 	}
 	if err != nil && w.Script && w.tree == nil && w.trial == nil && !preventsRestart(err) {
@@ -102,23 +106,24 @@ func (s *setup) wrap(preparation context.Context, signals <-chan os.Signal) (Res
 }
 
 // connect gives the loop the cluster, the ledger and the scheduler.
-func (w *wrapper) connect(ctx context.Context, l *loop) (err error) {
-	l.work, l.readAllocation = w, w.readVerdict
+func (w *wrapper) connect(ctx context.Context, l *loop.Loop) (err error) {
+	l.Work, l.ReadAllocation = w, w.readVerdict
 	switch c := &w.config; {
 	case c.Role == policy.Peer:
 		if err = w.joinPeers(); w.directory != nil {
-			l.ledger = w.directory
+			l.Ledger = w.directory
 		}
 	case c.Role == policy.Launcher && w.cluster != nil:
-		w.server, err = serveGuards(ctx, w.setup, w.cluster.ownView())
-		if l.ledger = w.server; err == nil && w.guardStep > omittedStep {
+		host, _, _ := net.SplitHostPort(w.cluster.Address(ctx, w.cluster.Self)) // cluster.Open has checked the address.
+		w.server, err = ledger.Serve(ctx, ledger.Launcher{Config: w.config, SlurmNames: w.slurmNames, Host: host, View: w.cluster.OwnView()})
+		if l.Ledger = w.server; err == nil && w.guardStep > omittedStep {
 			w.guards, w.sessions = &slurmGuards{setup: w.setup, ctx: ctx}, w.watchSessions(ctx)
 			go w.watchReleases(ctx)
 		}
 	}
 	if err == nil && w.cluster != nil {
-		l.watch(ctx, w.cluster)
-		go w.findings.poll(ctx, l)
+		l.Follow(ctx, w.cluster)
+		go w.findings.Poll(ctx, w.cluster, func(update func()) { l.Post(ctx, func(*policy.Input) { update() }) })
 	}
 	return err
 }
@@ -127,9 +132,9 @@ func (w *wrapper) connect(ctx context.Context, l *loop) (err error) {
 // one is not usable.
 func (s *setup) joinPeers() error {
 	c := &s.config
-	d, err := joinDirectory(s.Dir, s.description(), c.Self, c.Candidates)
+	d, err := ledger.JoinDirectory(s.Dir, s.description(), c.Self, c.Candidates)
 	if err == nil && s.cluster == nil {
-		err = d.markUnfenced()
+		err = d.MarkUnfenced()
 	}
 	if err == nil {
 		s.directory = d
@@ -137,10 +142,10 @@ func (s *setup) joinPeers() error {
 	if err == nil || !s.hasDefaultDir {
 		return err
 	}
-	s.log.printf("warning: the job runs, but will not restart: %v; set --job-dir to a new directory on a shared file system", err)
+	s.log.Printf("warning: the job runs, but will not restart: %v; set --job-dir to a new directory on a shared file system", err)
 	s.Restarts, c.Restarts, c.Role, c.Scheduled = 0, 0, policy.Rank, false
 	if s.cluster != nil {
-		s.cluster.watch(c)
+		s.cluster.Watch(c)
 	}
 	return nil
 }
@@ -151,13 +156,13 @@ func childSignals() <-chan os.Signal {
 	return c
 }
 
-func (w *wrapper) receiveSignals(ctx context.Context, l *loop, signals, children <-chan os.Signal) {
+func (w *wrapper) receiveSignals(ctx context.Context, l *loop.Loop, signals, children <-chan os.Signal) {
 	for {
 		select {
 		case s := <-signals:
-			l.post(ctx, func(*policy.Input) { w.forward(s.(syscall.Signal)) })
+			l.Post(ctx, func(*policy.Input) { w.forward(s.(syscall.Signal)) })
 		case <-children:
-			l.post(ctx, func(*policy.Input) { w.reap() })
+			l.Post(ctx, func(*policy.Input) { w.reap() })
 		case <-ctx.Done():
 			return
 		}
@@ -205,8 +210,8 @@ func (w *wrapper) reap() {
 	}
 }
 
-func (w *wrapper) observe(in *policy.Input) {
-	in.Degraded, in.IsInputLost, in.Released = w.findings.degraded, w.input.isLost.Load(), w.released.list()
+func (w *wrapper) Observe(in *policy.Input) {
+	in.Degraded, in.IsInputLost, in.Released = w.findings.Degraded, w.input.isLost.Load(), w.released.list()
 	if in.Canceled = w.canceled != 0; w.tree != nil {
 		w.watchScript()
 		if w.tree.Exited { // Slurm would end the launchers that the command has left behind.
@@ -222,7 +227,7 @@ func (w *wrapper) observe(in *policy.Input) {
 	}
 }
 
-func (w *wrapper) signalAll(signals ...syscall.Signal) (pids []int, err error) {
+func (w *wrapper) SignalAll(signals ...syscall.Signal) (pids []int, err error) {
 	if signals[0] == syscall.SIGTERM || signals[0] == syscall.SIGKILL {
 		defer w.stopWatchingLaunchers()
 	}
@@ -239,19 +244,19 @@ func (w *wrapper) signalAll(signals ...syscall.Signal) (pids []int, err error) {
 	return w.tree.SignalAll(signals...)
 }
 
-// react logs the findings that have appeared or cleared, and prepares Slurm for a loss.
-func (w *wrapper) react(out *policy.Output) {
+// React logs the findings that have appeared or cleared, and prepares Slurm for a loss.
+func (w *wrapper) React(out *policy.Output) {
 	w.probeMissingNodes(out)
 	w.endLaunchers(out)
 	w.isSpeaker = w.speaksForJob(&out.Plan)
 	speaks := w.reportsFindings(&out.Plan)
-	for _, message := range w.findings.report(&out.Plan, speaks) {
-		w.log.printf("%s", message)
+	for _, message := range w.findings.Report(&out.Plan, speaks) {
+		w.log.Printf("%s", message)
 	}
-	w.findings.isWanted.Store(speaks || w.config.AvoidsDegraded || len(w.findings.reported) > 0)
+	w.findings.Want(speaks || w.config.AvoidsDegraded)
 }
 
-func (w *wrapper) start(p *policy.Plan) error {
+func (w *wrapper) Start(p *policy.Plan) error {
 	if doubt := w.doubt.Load(); doubt != nil { // It may have arisen after the machine had asked for obstacles.
 		return fmt.Errorf("%w: %s", errInDoubt, *doubt)
 	}
@@ -282,7 +287,7 @@ func (w *wrapper) start(p *policy.Plan) error {
 
 // prepareCommand prepares Slurm and the guards for a plan, and returns the command and its environment.
 func (w *wrapper) prepareCommand(ctx context.Context, p *policy.Plan) (command, env []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, slurmAnswerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, policy.SchedulerTimeout)
 	defer cancel()
 	if err := w.prepareAllocation(ctx, p); err != nil {
 		return nil, nil, err
@@ -294,12 +299,12 @@ func (w *wrapper) prepareCommand(ctx context.Context, p *policy.Plan) (command, 
 	command, hostfilePath := w.Command, ""
 	if w.outer == nil {
 		if hostfilePath, err = w.writeHostfile(p); err != nil {
-			w.log.printf("warning: ROLLCALL_JOB_HOSTFILE is empty: %v; set TMPDIR to a writable directory", err)
+			w.log.Printf("warning: ROLLCALL_JOB_HOSTFILE is empty: %v; set TMPDIR to a writable directory", err)
 		}
 		command = w.commandFor(p, hostfilePath)
 	}
 	if p.Restarts > 0 && w.line != nil && w.speaksForJob(p) {
-		w.log.printf("starting %s", launch.Quote(command))
+		w.log.Printf("starting %s", launch.Quote(command))
 	}
 	env = w.beginTrial(p, w.environment(p, hostfilePath))
 	if !w.takesFirstStep(p) {
@@ -372,7 +377,7 @@ func preventsRestart(err error) bool {
 
 func (w *wrapper) failToStart(err error) Result {
 	if preventsRestart(err) {
-		w.log.printf("the job is not restarted, because %v", err)
+		w.log.Printf("the job is not restarted, because %v", err)
 		return w.finish(policy.ExitLost)
 	}
 	w.recordEnd()
@@ -385,7 +390,7 @@ func (w *wrapper) failToStart(err error) Result {
 
 // reportFailedStart logs the error, and returns the exit code that a shell would use.
 func (s *setup) reportFailedStart(err error) Result {
-	s.log.printf("start the command: %v", err)
+	s.log.Printf("start the command: %v", err)
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
 		return Result{Code: codeNotFound}
 	}
@@ -396,8 +401,8 @@ func (w *wrapper) finish(exit policy.Exit) Result {
 	switch {
 	case exit == policy.ExitUnused:
 		return Result{}
-	case w.wasEndedByGuard():
-		w.log.printf("this node's guard has ended the rank, because the job has lost a node or its launcher")
+	case w.guard.HasEndedRank():
+		w.log.Printf("this node's guard has ended the rank, because the job has lost a node or its launcher")
 		return Result{Code: CodeLost}
 	case exit == policy.ExitCanceled, exit == policy.ExitLost && w.canceled != 0 && w.hasAnsweredWarning():
 		return Result{Signal: w.canceled}
@@ -418,7 +423,7 @@ func (w *wrapper) finish(exit policy.Exit) Result {
 
 // hasAnsweredWarning reports whether a batch script has got a warning signal, and may have submitted its successor.
 func (w *wrapper) hasAnsweredWarning() bool {
-	ctx, cancel := slurmContext(slurmAnswerTimeout)
+	ctx, cancel := slurmContext(policy.SchedulerTimeout)
 	defer cancel()
 	isWarned := w.canceled != 0 || w.trial != nil && w.trial.isWarned
 	return isWarned && w.config.IsBatchJob && (w.slurm.MayHaveSuccessor(ctx) || ctx.Err() != nil)
@@ -438,7 +443,7 @@ func (w *wrapper) finishReplaced() Result {
 	if w.isSlurmTask() {
 		ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 		defer cancel()
-		w.directory.awaitEnd(ctx, &w.config)
+		w.directory.AwaitEnd(ctx, &w.config)
 	}
 	if w.isTaskItself() {
 		return Result{}
@@ -451,7 +456,7 @@ func (s *setup) isReplaced() bool {
 	if s.directory == nil || !s.isSlurmTask() {
 		return false
 	}
-	l, err := s.directory.read()
+	l, err := s.directory.Read()
 	return err == nil && l.Plan != nil && l.Plan.Refusal == "" && slices.Contains(l.Plan.Lost, s.config.Self)
 }
 
@@ -461,13 +466,13 @@ func (w *wrapper) recordEnd() {
 		return
 	}
 	done := make(chan error, 1)
-	go func() { done <- w.directory.markEnded() }()
+	go func() { done <- w.directory.MarkEnded() }()
 	select {
 	case err := <-done:
 		if err != nil {
-			w.log.printf("warning: write to the job directory: %v", err)
+			w.log.Printf("warning: write to the job directory: %v", err)
 		}
 	case <-time.After(lastRecordTimeout):
-		w.log.printf("warning: write to the job directory %s: no response within %v", w.directory.dir, lastRecordTimeout)
+		w.log.Printf("warning: write to the job directory %s: no response within %v", w.directory.Path, lastRecordTimeout)
 	}
 }

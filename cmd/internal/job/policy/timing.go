@@ -26,6 +26,11 @@ const (
 	joinTime = 10 * time.Second
 	// giveUpTime is how long a wrapper waits for processes to die, and for a restart beyond its expected time.
 	giveUpTime = time.Minute
+	// requeueSpread is the time over which the wrappers of a job spread their attempts to requeue it. The first attempt
+	// that succeeds ends the others.
+	requeueSpread = 5 * time.Second
+	// SchedulerTimeout limits how long a request to the scheduler is repeated. That normally ends the job much earlier.
+	SchedulerTimeout = 24 * time.Hour
 )
 
 // killWait returns the time between SIGTERM and SIGKILL.
@@ -62,3 +67,8 @@ func (t Timing) permitFence() time.Duration { return withDrift(t.skew()+t.Term()
 
 // withDrift lengthens d so that it has also passed on a host whose clock runs 1% slower.
 func withDrift(d time.Duration) time.Duration { return d + d/100 }
+
+// RequeueDelay returns how long the wrapper or guard at the given position waits before it tries to requeue the job.
+func RequeueDelay(position int) time.Duration {
+	return min(time.Duration(position)*requeueSpread/25, requeueSpread)
+}
