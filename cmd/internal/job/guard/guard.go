@@ -203,6 +203,10 @@ func (g *guard) readAllocation(ctx context.Context, node string) policy.Allocati
 	if status.WasRequeued || isScriptLost {
 		a.Removed, a.WasRequeued = []int{outerIndex}, status.WasRequeued
 	}
+	// Slurm shows the old run's batch host until that run has ended. A guard without a view can name it only this way.
+	if a.WasRequeued && status.IsCompleting && !a.HasNoScript && slurm.IsDown(ctx, status.BatchHost) {
+		a.WasRequeued = false
+	}
 	return a
 }
 

@@ -134,7 +134,7 @@ type Allocation struct {
 	Obstacle string
 	// IsHandled is true if the job's script has asked for the exit code of a loss, in place of a requeue.
 	IsHandled bool
-	// WasRequeued is true if the scheduler has requeued the job. Removed then also lists healthy nodes.
+	// WasRequeued is true if the scheduler has requeued the job, and Removed may therefore list healthy nodes.
 	WasRequeued bool
 	// IsEnding is true if the scheduler is ending the job, and waits for its processes on the wrapper's node.
 	IsEnding bool

@@ -349,3 +349,10 @@ func Working(ctx context.Context, nodes []string) (working []string) {
 	}
 	return working
 }
+
+// IsDown reports whether Slurm lists the node as DOWN. It returns false if Slurm does not answer.
+func IsDown(ctx context.Context, node string) bool {
+	text, _ := run(ctx, "scontrol", "--all", "--oneliner", "show", "node", node)
+	match := nodeState.FindStringSubmatch(text)
+	return match != nil && strings.HasPrefix(match[2], "DOWN")
+}
