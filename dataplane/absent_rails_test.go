@@ -58,7 +58,7 @@ var lackingHosts = []struct {
 func TestAbsentAndLateRails(t *testing.T) { testAbsentAndLateRails(t, false) }
 
 func TestAllAbsentAndLateRails(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	testAbsentAndLateRails(t, true)
 }
 

@@ -46,7 +46,8 @@ jobs:
       - id: list
         run: sed -n 's/^PARTS [:+]= //p' Makefile | jq -Rsr '"parts=\([scan("\\S+")])"' >>"$GITHUB_OUTPUT"
 
-  # Each part gets its own runner, because together they could exceed the time limit of a job.
+  # Each part gets its own runner, because together they could exceed the time limit of a job. No runner sees all
+  # results, so only a whole `make test-release` checks that every test has run.
   nightly:
     needs: list-parts
     strategy:
@@ -67,6 +68,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - run: make install-tools TOOLS=release
       - run: make test-release PARTS="$PART"
         env:
           PART: ${{ matrix.part }}

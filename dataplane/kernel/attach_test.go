@@ -59,7 +59,7 @@ func TestKernelReattachesEntryProgram(t *testing.T) {
 				Program: greedy(t), Interface: k.rails[0].Link.Index, Attach: ebpf.AttachTCXIngress, Anchor: link.Head(),
 			})
 			if errors.Is(err, ebpf.ErrNotSupported) {
-				t.Skip("this kernel lacks tcx, which needs Linux 6.6")
+				must.SkipForHost(t, "this kernel lacks tcx, which needs Linux 6.6")
 			}
 			must.Do(t, err)
 			t.Cleanup(func() { l.Close() })
@@ -309,7 +309,7 @@ func TestRollbackToFirstReleaseLeavesOneEntryProgram(t *testing.T) {
 			w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
 			leader, member := pair[0], pair[1]
 			if member.rails[0].handle.link == nil {
-				t.Skip("this kernel lacks tcx, which needs Linux 6.6")
+				must.SkipForHost(t, "this kernel lacks tcx, which needs Linux 6.6")
 			}
 			w.Enter(t, 0)
 			attachPassAll(t) // Otherwise native XDP replies are lost.

@@ -25,7 +25,7 @@ import (
 // control/rules. After each step it compares the verdict, the reply, the state, the counters and the wakes. To repeat a
 // run, set ROLLCALL_SEED to the printed number. ROLLCALL_STEPS sets the number of frames per entry program.
 func TestDifferential(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	const allSteps = 550_000
 	steps := int(fromEnvironment(t, "ROLLCALL_STEPS", allSteps))
 	seed := uint64(time.Now().UnixNano())

@@ -21,7 +21,7 @@ func stackRail(t *testing.T, end int, o *plane.Options, device netlink.Link) {
 	t.Helper()
 	err := netlink.LinkAdd(device)
 	if errors.Is(err, unix.EOPNOTSUPP) {
-		t.Skipf("this kernel has no %s devices", device.Type())
+		must.SkipForHost(t, "this kernel has no %s devices", device.Type())
 	}
 	name := device.Attrs().Name
 	must.Do(t, errors.Join(err, planetest.LinkUp(name), planetest.AddAddress(name, fmt.Sprintf("10.98.0.%d/24", end+1))))

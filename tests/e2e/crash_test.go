@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -20,9 +21,10 @@ func isNextView(e *publish.EventDocument, after uint64) bool {
 
 // TestCrashOneRound checks that after a crash every survivor installs the same next view, which is committed in one
 // round.
-//
-//rollcall:mechanism removing a crashed member
-func TestCrashOneRound(t *testing.T) { retryOnStall(testCrashOneRound)(t) }
+func TestCrashOneRound(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers removing a crashed member.
+	retryOnStall(testCrashOneRound)(t)
+}
 
 func testCrashOneRound(t T) {
 	r := sharedCluster(t)
@@ -75,9 +77,10 @@ func testAnswersWhileTheViewChanges(t T) {
 
 // TestLeaderCrashTwoRounds checks that removing a crashed leader takes two rounds: the successor's prepare, and its
 // first view, which removes only the old leader.
-//
-//rollcall:mechanism electing a leader
-func TestLeaderCrashTwoRounds(t *testing.T) { retryOnStall(testLeaderCrashTwoRounds)(t) }
+func TestLeaderCrashTwoRounds(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers electing a leader.
+	retryOnStall(testLeaderCrashTwoRounds)(t)
+}
 
 func testLeaderCrashTwoRounds(t T) {
 	r := sharedCluster(t)
@@ -91,9 +94,10 @@ func testLeaderCrashTwoRounds(t T) {
 }
 
 // TestCrashedNodeRejoins checks that a crashed node rejoins the same instance with a new incarnation.
-//
-//rollcall:mechanism joining
-func TestCrashedNodeRejoins(t *testing.T) { retryOnStall(testCrashedNodeRejoins)(t) }
+func TestCrashedNodeRejoins(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers joining.
+	retryOnStall(testCrashedNodeRejoins)(t)
+}
 
 func testCrashedNodeRejoins(t T) {
 	r := sharedCluster(t)

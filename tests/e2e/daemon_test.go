@@ -11,6 +11,7 @@ import (
 	"rollcall/control/rules"
 	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -88,9 +89,8 @@ func testStaleRemoved(t T) {
 
 // TestKernelSendsHeartbeats checks that the leader's kernel keeps sending heartbeats while its daemon is suspended, or
 // killed and restarted. Within the grace period, neither the membership nor the leader may change.
-//
-//rollcall:mechanism the kernel's timer, and adopting pinned state
 func TestKernelSendsHeartbeats(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers the kernel's timer, and adopting pinned state.
 	t.Parallel()
 	for name, c := range map[string]struct {
 		halt, resume func(r *rig, name string) error

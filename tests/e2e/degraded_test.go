@@ -3,7 +3,6 @@ package e2e
 import (
 	"cmp"
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -25,14 +24,6 @@ import (
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
-
-var allFaults = flag.Bool("all-faults", false, "run the tests of degraded nodes that take minutes")
-
-func needAllFaults(t *testing.T) {
-	if !*allFaults {
-		t.Skip("takes minutes: make test-degraded")
-	}
-}
 
 // defaultInterval is the heartbeat interval of the default profile.
 const defaultInterval = 100 * time.Millisecond
@@ -109,9 +100,10 @@ func startCheckedCluster(t T, heads int) *rig {
 
 // TestDegradedLeader fails a site's check on the root. Every node must learn of it, and the root must give up both
 // leaderships and stay a member. The finding must clear when the check passes again.
-//
-//rollcall:mechanism findings
-func TestDegradedLeader(t *testing.T) { retryOnStall(testDegradedLeader)(t) }
+func TestDegradedLeader(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers findings.
+	retryOnStall(testDegradedLeader)(t)
+}
 
 func testDegradedLeader(t T) {
 	t.Parallel()
@@ -186,7 +178,7 @@ func TestHungCheckIsNamed(t *testing.T) {
 // TestFindingOutlastsRestarts restarts the daemons of a degraded node, of its leader and of the root. The finding must
 // not clear in between, because Slurm would then resume the node. It must clear after a repair during a restart.
 func TestFindingOutlastsRestarts(t *testing.T) {
-	needAllFaults(t)
+	must.Suite(t, "degraded")
 	t.Parallel()
 	r := startCheckedCluster(t, 1)
 	sick := r.Nodes()[len(r.Nodes())-1]
@@ -213,7 +205,7 @@ func TestFindingOutlastsRestarts(t *testing.T) {
 // name that node again afterwards, and nothing else. The head node stays off for longer than the grace period. Three
 // head nodes take turns, because a third crash would quarantine one.
 func TestFindingOutlastsWorkOnHeads(t *testing.T) {
-	needAllFaults(t)
+	must.Suite(t, "degraded")
 	t.Parallel()
 	for _, heads := range []int{1, 3} {
 		t.Run(fmt.Sprint(heads), func(t *testing.T) {
@@ -350,8 +342,7 @@ var linkAdviceShows = map[publish.FindingCode]string{
 // TestFaultsAreNamed checks that every node names each fault in time and blames nothing else, that the advice works,
 // that no node is removed, and that the finding clears.
 func TestFaultsAreNamed(t *testing.T) {
-	must.NeedTime(t)
-	needAllFaults(t)
+	must.Suite(t, "degraded")
 	for name, f := range faults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -379,7 +370,7 @@ func TestFaultsAreNamed(t *testing.T) {
 // TestNodesThatFailTogetherAreNamed cuts two nodes off repeatedly. Quarantine excuses their shared failures, so they
 // keep returning, but both must be degraded.
 func TestNodesThatFailTogetherAreNamed(t *testing.T) {
-	needAllFaults(t)
+	must.Suite(t, "degraded")
 	t.Parallel()
 	for outage, times := range map[time.Duration]int{view.DefaultGracePeriod + 2*time.Second: 3, 6 * time.Second: 6} {
 		t.Run(fmt.Sprintf("%d outages of %s", times, outage), func(t *testing.T) { testSharedOutages(t, outage, times) })
@@ -405,7 +396,7 @@ func testSharedOutages(t *testing.T, outage time.Duration, times int) {
 
 // TestMaintenanceIsNoFault changes the cluster's key, restarts all daemons, and lets nodes crash and leave.
 func TestMaintenanceIsNoFault(t *testing.T) {
-	needAllFaults(t)
+	must.Suite(t, "degraded")
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Heads: 3, Groups: 3, PerGroup: 3, Interval: defaultInterval})
 	r.awaitFindings("", r.Names()...)
@@ -427,9 +418,7 @@ func TestMaintenanceIsNoFault(t *testing.T) {
 // TestReleasedDaemonsAreNotDegraded checks that daemons which answer no pings cause no finding, whether they ran a
 // release from the start or were downgraded. A real fault must still be named between them.
 func TestReleasedDaemonsAreNotDegraded(t *testing.T) {
-	if *releasedDaemon == "" {
-		t.Skip("needs the daemon of a release: make test-upgrade")
-	}
+	must.Suite(t, "upgrade")
 	r := build(t, cluster.Options{Groups: 3, PerGroup: 5, Interval: defaultInterval})
 	var released, downgraded []string
 	for _, g := range r.Groups() {
@@ -467,7 +456,7 @@ func TestReleasedDaemonsAreNotDegraded(t *testing.T) {
 // TestIsolatedLeaderWithoutTCPIsNamed changes the top level just after a group's leader has closed its port. The leader
 // misses the new roster, so a peer reports that it cannot connect, and another member must lead.
 func TestIsolatedLeaderWithoutTCPIsNamed(t *testing.T) {
-	needAllFaults(t)
+	must.Suite(t, "degraded")
 	t.Parallel()
 	r := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Attach: "tc", Interval: 2 * defaultInterval})
 	r.waitForSeats()
@@ -481,7 +470,7 @@ func TestIsolatedLeaderWithoutTCPIsNamed(t *testing.T) {
 
 // TestNodeWithoutTCPIsNamed blocks a member's TCP with a firewall in its namespace. The advice must show the rule.
 func TestNodeWithoutTCPIsNamed(t *testing.T) {
-	needAllFaults(t)
+	must.Suite(t, "degraded")
 	_, err := exec.LookPath("nft")
 	must.Need(t, "needs the package nftables", err)
 	t.Parallel()
@@ -503,7 +492,7 @@ func TestNodeWithoutTCPIsNamed(t *testing.T) {
 
 // TestQuietLeaderWithoutTCPIsNamed blocks a leader's TCP in both directions, while the view does not change.
 func TestQuietLeaderWithoutTCPIsNamed(t *testing.T) {
-	needAllFaults(t)
+	must.Suite(t, "degraded")
 	for _, role := range []string{"root", "group leader"} {
 		t.Run(role, retryOnStall(func(t T) {
 			r := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Attach: "tc", Interval: 2 * defaultInterval})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -16,9 +17,10 @@ import (
 // TestGroupsLoseAndRegain crashes a member, a group leader, the root and a whole group. Each crash must cause one epoch
 // that removes exactly the victims, and the victims must be able to rejoin. Each group has its own bridge. Two groups
 // use raw Ethernet internally, and the top level uses UDP through a router.
-//
-//rollcall:mechanism groups
-func TestGroupsLoseAndRegain(t *testing.T) { retryOnStall(testGroupsLoseAndRegain)(t) }
+func TestGroupsLoseAndRegain(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers groups.
+	retryOnStall(testGroupsLoseAndRegain)(t)
+}
 
 func testGroupsLoseAndRegain(t T) {
 	t.Parallel()

@@ -14,6 +14,7 @@ import (
 	"rollcall/cmd/testbridge"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/must"
 )
 
 // TestManualInstalls follows docs/install.md with the page's own commands, names and defaults. It also counts the
@@ -28,7 +29,7 @@ func TestManualInstalls(t *testing.T) {
 		}
 	}))
 	t.Run("from Slurm without the name of the head node", func(t *testing.T) {
-		needWholeManual(t)
+		must.Suite(t, "manual")
 		s := newBareSite(t, cluster.Options{Nodes: 4}, "head1", "cn001", "cn002", "cn003")
 		s.resolve(s.hosts[1:]...)
 		dir := t.TempDir()

@@ -21,6 +21,7 @@ import (
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
@@ -63,7 +64,7 @@ func (r *rig) useTunDevices() {
 			Name: "eth0", Mode: netlink.TUNTAP_MODE_TUN, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS,
 		}
 		if err := r.Network().Inside(n.Name, func() error { return netlink.LinkAdd(port) }); errors.Is(err, os.ErrNotExist) {
-			r.Skip("this kernel has no tun devices: ", err)
+			must.SkipForHost(r, "this kernel has no tun devices: %v", err)
 		} else if err != nil {
 			r.Fatal(err)
 		}
@@ -148,7 +149,7 @@ func testEntryProgramReattached(t T) {
 		}
 		return err
 	}); errors.Is(err, ebpf.ErrNotSupported) {
-		t.Skip("this kernel lacks tcx, which requires Linux 6.6: ", err)
+		must.SkipForHost(t, "this kernel lacks tcx, which requires Linux 6.6: %v", err)
 	} else if err != nil {
 		t.Fatal(err)
 	}

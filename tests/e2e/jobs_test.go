@@ -14,6 +14,7 @@ import (
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
 	"rollcall/tests/lab/netlab"
+	"rollcall/tests/must"
 )
 
 // rankScript is a rank that is hard to end. It ignores SIGTERM, and does its work in an orphan with its own session.
@@ -130,9 +131,8 @@ func (r *jobRig) expectOneCopy() {
 
 // TestJobRestartsAfterCutOffRanksHaveEnded cuts a node off without a grace period, and then crashes the
 // launcher's host.
-//
-//rollcall:mechanism jobs
 func TestJobRestartsAfterCutOffRanksHaveEnded(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers jobs.
 	r := startJobRig(t, cluster.Options{Nodes: 5})
 	r.write("hosts", "\ufeffn01 slots=2\r\nn02:4 # two sockets\r\nn03\r\nN04.example.org\r\nn04\r\n")
 	launcher := r.run("n01", "--hostfile hosts --grace 0 --restart 1 --max-nodes 3 --min-nodes 2", launcherScript)

@@ -14,6 +14,7 @@ import (
 	"rollcall/control/rules"
 	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
@@ -76,9 +77,10 @@ func (r *rig) frameCounts() map[string]map[string]uint64 {
 // TestKeyRotation rotates the key of a running cluster, including some steps in the wrong order and a daemon restart.
 // No regular frame may be rejected and no node suspected. Afterwards frames with the old key must be rejected, and the
 // next leader must keep using the new key.
-//
-//rollcall:mechanism keys
-func TestKeyRotation(t *testing.T) { retryOnStall(testKeyRotation)(t) }
+func TestKeyRotation(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers keys.
+	retryOnStall(testKeyRotation)(t)
+}
 
 func testKeyRotation(t T) {
 	t.Parallel()

@@ -6,16 +6,15 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
 )
 
-var largestGroup = flag.Int("largest-group", 0, "run TestLargestGroup with this many daemons (see `make test-256`)")
+var largestGroup = flag.Int("largest-group", 256, "the `number` of daemons in TestLargestGroup")
 
 // TestLargestGroup starts all daemons of one full group, then crashes a member and the leader. It occupies two CPUs for
 // about two minutes, so CI does not run it.
 func TestLargestGroup(t *testing.T) {
-	if *largestGroup == 0 {
-		t.Skip("run `make test-256`")
-	}
+	must.Suite(t, "256")
 	r := build(t, cluster.Options{Nodes: *largestGroup, Interval: 100 * time.Millisecond, Attach: "tc"})
 	began := time.Now()
 	founders, others := r.Names()[:3], r.Names()[3:]

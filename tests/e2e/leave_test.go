@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
@@ -66,9 +67,10 @@ func TestLeaveOutlivesReboots(t *testing.T) {
 
 // TestNoGroupShowsALeaverAsGone lets a member leave, and then the rest of its group. No document that any other daemon
 // publishes may show them as gone, whereas a crashed node must be gone everywhere.
-//
-//rollcall:mechanism leaving
-func TestNoGroupShowsALeaverAsGone(t *testing.T) { retryOnStall(testNoGroupShowsALeaverAsGone)(t) }
+func TestNoGroupShowsALeaverAsGone(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers leaving.
+	retryOnStall(testNoGroupShowsALeaverAsGone)(t)
+}
 
 func testNoGroupShowsALeaverAsGone(t T) {
 	t.Parallel()

@@ -16,7 +16,7 @@ import (
 // the limits of that release, which are 1,024 connections and 512 destinations. "make load" runs the full sizes and
 // checks the times.
 func TestSimulatedLoad(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "stress")
 	must.Need(t, "needs root and the lab", setupErr)
 	program := filepath.Join(t.TempDir(), "rollcall-lab")
 	must.Do(t, cluster.Compile(program, "rollcall/tests/lab/rollcall-lab"))

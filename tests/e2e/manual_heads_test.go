@@ -8,12 +8,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
 )
 
 // TestManualWithOneHead follows the procedures for planned work in the layout of docs/install.md. One of them replaces
 // the head node.
 func TestManualWithOneHead(t *testing.T) {
-	needWholeManual(t)
+	must.Suite(t, "manual")
 	site := manualSite{
 		options: cluster.Options{Heads: 1, Groups: 4, PerGroup: 3}, added: []string{"n08", "n09", "n10"},
 		with: "\"n[05-07]\"\n\n[[group]]\nid          = 3\nnodes       = \"n[08-10]\"", without: `"n[05-07]"`,

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"flag"
 	"os"
 	"regexp"
 	"strings"
@@ -13,14 +12,6 @@ import (
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
-
-var wholeManual = flag.Bool("manual", false, "follow all procedures of the manual (see `make test-manual`)")
-
-func needWholeManual(t testing.TB) {
-	if !*wholeManual {
-		t.Skip("this takes too long for every run; see make test-manual")
-	}
-}
 
 // TestManualHasNoUntestedProcedure checks that each list of steps contains commands, and that a test names its heading.
 // The lab has no package manager, so TestPackages removes the packages.
@@ -125,7 +116,7 @@ func (site manualSite) followManual(t T) {
 
 // TestManualDividesTheGroup goes from one group to two, with all founders in the first, and back.
 func TestManualDividesTheGroup(t *testing.T) {
-	needWholeManual(t)
+	must.Suite(t, "manual")
 	retryOnStall(func(t T) {
 		t.Parallel()
 		o := newOperator(t, cluster.Options{Nodes: 5, Interval: 2 * defaultInterval, FoundWait: 3 * time.Second})
@@ -171,7 +162,7 @@ func TestRetireAsksAllGroups(t *testing.T) {
 // TestManualUpdateMayComeLate boots a node that has missed a new group, and makes it the root with its old file. The
 // node must warn, and must refuse the group after a reboot. The manual's procedure must bring the group back.
 func TestManualUpdateMayComeLate(t *testing.T) {
-	needWholeManual(t)
+	must.Suite(t, "manual")
 	t.Parallel()
 	o := newOperator(t, cluster.Options{Groups: 4, PerGroup: 2, Interval: 2 * defaultInterval, Extra: `prefer = "n01"`})
 	o.start(o.on)

@@ -20,7 +20,7 @@ var outageSeed = flag.Uint64("outages", uint64(time.Now().UnixNano()), "seed of 
 // view without an operator's help. A node that kept its power must keep its incarnation, provided that its group kept a
 // quorum or is the only group.
 func TestOutages(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "stress")
 	type outageCase struct {
 		name  string
 		parts []string // After each part, the running nodes must agree.

@@ -13,6 +13,7 @@ import (
 	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
@@ -32,9 +33,8 @@ func (r *rig) register(n *cluster.Node) rules.Register {
 
 // TestCutNodeKnowsFirst checks that a disconnected node's lease expires before the other nodes commit a view without
 // it. When the link is healed, the node must rejoin with a new incarnation.
-//
-//rollcall:mechanism leases
 func TestCutNodeKnowsFirst(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers leases.
 	for name, pick := range map[string]func(*rig) string{
 		"member": func(r *rig) string { return r.members(1)[0] },
 		"leader": func(r *rig) string { return r.first.Leader },
@@ -118,9 +118,8 @@ func (r *rig) awaiting(n *cluster.Node) string {
 
 // TestPartitionMajorityContinues checks that only the side with a quorum commits views during a partition, and that the
 // other side rejoins it afterwards.
-//
-//rollcall:mechanism quorums
 func TestPartitionMajorityContinues(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers quorums.
 	r := sharedCluster(t)
 	minority := append(r.members(2), r.first.Leader)
 	majority := r.without(minority...)

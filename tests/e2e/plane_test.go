@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
 )
 
 // checkPlanes starts a cluster and checks each node's data plane and attach mode. Then it crashes and reboots a member
@@ -37,9 +38,10 @@ func checkPlanes(t T, o cluster.Options, attach func(node string) string) *rig {
 func always(attach string) func(string) string { return func(string) string { return attach } }
 
 // TestPlanesMix checks that nodes with the kernel data plane and the socket data plane can form one group.
-//
-//rollcall:mechanism the ways to attach, and the socket data plane
-func TestPlanesMix(t *testing.T) { retryOnStall(testPlanesMix)(t) }
+func TestPlanesMix(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers the ways to attach, and the socket data plane.
+	retryOnStall(testPlanesMix)(t)
+}
 
 func testPlanesMix(t T) {
 	of := map[string]string{"n01": "native", "n02": "socket", "n03": "tc", "n04": "socket", "n05": "native"}

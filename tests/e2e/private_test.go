@@ -149,8 +149,8 @@ func (j *privateJob) finish(texts ...string) {
 	}
 }
 
-//rollcall:mechanism a job's private cluster
 func TestPrivateClusterSurvivesCrash(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers a job's private cluster.
 	t.Parallel()
 	site := startBareSite(t, cluster.Options{Nodes: 4})
 	j := startPrivateJob(t, site, "--grace 1s --restart 1 --min-nodes 1", guardedRanks)

@@ -10,14 +10,16 @@ import (
 	"rollcall/dataplane/plane"
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/netlab"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
 // TestDeadRail checks that a rail that fails at one node, and then at all nodes, causes events but no removal. While
 // the rail is down, a crashed node must still be removed in one round and must be able to rejoin.
-//
-//rollcall:mechanism rails
-func TestDeadRail(t *testing.T) { retryOnStall(testDeadRail)(t) }
+func TestDeadRail(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers rails.
+	retryOnStall(testDeadRail)(t)
+}
 
 func testDeadRail(t T) {
 	t.Parallel()

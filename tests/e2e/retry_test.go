@@ -274,10 +274,7 @@ type outcomeTest struct {
 func (o *outcomeTest) Failed() bool          { return slices.Contains(o.steps, "failed") }
 func (o *outcomeTest) Errorf(string, ...any) { o.steps = append(o.steps, "failed") }
 func (o *outcomeTest) Attr(key, _ string)    { o.steps = append(o.steps, key) }
-func (o *outcomeTest) Skip(args ...any) {
-	prefix, _, _ := strings.Cut(fmt.Sprint(args...), ":")
-	o.steps = append(o.steps, prefix)
-}
+func (o *outcomeTest) Skip(...any)           { o.steps = append(o.steps, "skipped") }
 
 // TestRetryNeedsAStall runs attempts that got their cluster a minute ago, and caused a fault ten seconds ago.
 func TestRetryNeedsAStall(t *testing.T) {
@@ -290,7 +287,7 @@ func TestRetryNeedsAStall(t *testing.T) {
 		"no failure":                {time.Second, 0, "run cleanup"},
 		"a stall after the fault":   {time.Second, 1, again + "run cleanup"},
 		"a stall before the fault":  {20 * time.Second, 1, "run cleanup failed"},
-		"a stall in every attempt":  {time.Second, 100, again + again + again + "run cleanup inconclusive"},
+		"a stall in every attempt":  {time.Second, 100, again + again + again + "run cleanup inconclusive skipped"},
 		"a stall after the failure": {-time.Hour, 1, "run cleanup failed"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
@@ -17,9 +18,7 @@ var releasedDaemon = flag.String("released-daemon", "", "`path` of a release's r
 // Nodes of both versions rejoin after a crash and after a graceful departure, and rolling the cluster down, up and down
 // again removes no node.
 func TestMixedReleases(t *testing.T) {
-	if *releasedDaemon == "" {
-		t.Skip("needs the daemon of a release: make test-upgrade")
-	}
+	must.Suite(t, "upgrade")
 	for name, released := range map[string][]string{
 		"most founders are old": {"n01", "n04", "n06", "n08"},
 		"most founders are new": {"n02", "n03", "n05", "n07", "n09"},
@@ -58,9 +57,7 @@ func TestMixedReleases(t *testing.T) {
 // TestMixedReleasesSurviveAPowerFailure upgrades one founder after the other, and cuts all power after each. The
 // cluster must end up with one identity.
 func TestMixedReleasesSurviveAPowerFailure(t *testing.T) {
-	if *releasedDaemon == "" {
-		t.Skip("needs the daemon of a release: make test-upgrade")
-	}
+	must.Suite(t, "upgrade")
 	r := build(t, cluster.Options{Nodes: 5, Interval: 200 * time.Millisecond, FoundWait: 3 * time.Second})
 	for _, n := range r.Nodes() {
 		n.SetBinary(*releasedDaemon)
@@ -82,9 +79,7 @@ func TestMixedReleasesSurviveAPowerFailure(t *testing.T) {
 // TestUpgradeWithAbsentHeads upgrades a cluster of which up to two of three head nodes are off, and rolls it back. The
 // absent ones then return with the release to an upgraded cluster, which must get the rule that any two suffice.
 func TestUpgradeWithAbsentHeads(t *testing.T) {
-	if *releasedDaemon == "" {
-		t.Skip("needs the daemon of a release: make test-upgrade")
-	}
+	must.Suite(t, "upgrade")
 	for name, absent := range map[string][]string{"none": nil, "one": {"n02"}, "two": {"n02", "n03"}} {
 		t.Run(name, func(t *testing.T) {
 			r := build(t, cluster.Options{Heads: 3, Nodes: 6, Interval: 200 * time.Millisecond})

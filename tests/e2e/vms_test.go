@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/tests/lab/cluster"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
@@ -46,9 +47,8 @@ dir = "`+vmDir+`"
 
 // TestVMRequestsAreReplicated checks that a VM request that any node accepts becomes known to all nodes, and survives
 // both a leader change and a power failure of the whole cluster.
-//
-//rollcall:mechanism VM requests, and restarting a cluster from its records
 func TestVMRequestsAreReplicated(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers VM requests, and restarting a cluster from its records.
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 4, Interval: 50 * time.Millisecond, FoundWait: time.Second})
 	r.configureVMHost("n02")

@@ -6,14 +6,16 @@ import (
 	"time"
 
 	"rollcall/tests/lab/netlab"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
 // TestDaemonWakesWatchers checks that the daemon gives readers its settings, and wakes watchers when the lease ends. A
 // node that is cut off installs no view, so only the lease can be the cause.
-//
-//rollcall:mechanism publishing the view
-func TestDaemonWakesWatchers(t *testing.T) { retryOnStall(testDaemonWakesWatchers)(t) }
+func TestDaemonWakesWatchers(t *testing.T) {
+	must.Suite(t, "mechanisms") // It covers publishing the view.
+	retryOnStall(testDaemonWakesWatchers)(t)
+}
 
 func testDaemonWakesWatchers(t T) {
 	r := sharedCluster(t)

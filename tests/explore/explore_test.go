@@ -25,7 +25,7 @@ var (
 
 // TestSearch runs all exhaustive searches.
 func TestSearch(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	for _, q := range Searches() {
 		t.Run(q.Opening, func(t *testing.T) {
 			t.Parallel()
@@ -45,13 +45,13 @@ func TestSearch(t *testing.T) {
 
 // TestWalks takes random walks from the openings of a single group.
 func TestWalks(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	walk(t, Openings(), fixedWalks, "walks")
 }
 
 // TestWalksOfGroups takes random walks from the openings with several groups.
 func TestWalksOfGroups(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	walk(t, OpeningsOfGroups(), fixedWalksOfGroups, "group-walks")
 }
 
@@ -75,7 +75,7 @@ func walk(t *testing.T, openings []*Opening, fixed uint64, check string) {
 // TestWalksMakeProgress checks that walks from each opening decide some views, because otherwise they would test
 // nothing.
 func TestWalksMakeProgress(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	t.Parallel()
 	for _, o := range append(Openings(), OpeningsOfGroups()...) {
 		_, r := Walks([]*Opening{o}, 1, 40, time.Hour, "", nil)
@@ -89,7 +89,7 @@ func TestWalksMakeProgress(t *testing.T) {
 // TestClonesAreIndependent checks that events in a clone do not affect the original, and that the same events lead to
 // equal worlds.
 func TestClonesAreIndependent(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	t.Parallel()
 	for _, o := range append(Openings(), OpeningsOfGroups()...) {
 		w := o.World()
@@ -151,7 +151,7 @@ func TestDigestCoversHostState(t *testing.T) {
 // TestSearchMatchesDirectExecution checks that the worlds which a search composes from cached host states equal those
 // that result from applying the same events to one world.
 func TestSearchMatchesDirectExecution(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	t.Parallel()
 	verify := func(o *Opening, l Limits, seed uint64) {
 		if err := Verify(o.World(), l, rand.New(rand.NewPCG(seed, 4)), 25); err != nil {

@@ -10,7 +10,7 @@ import (
 
 // TestWalksWithLocalDisks checks V6 with a grace period that never ends, so no VM may ever start without its disk.
 func TestWalksWithLocalDisks(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	t.Parallel()
 	withLocalDisks := func(w *World) *World {
 		n := len(w.hosts)

@@ -11,7 +11,7 @@ var flagStalls = flag.Uint64("stalls", 40, "how many stall walks to take, from -
 
 // TestStallWalks checks G12 under random orders of events while the network stalls and returns.
 func TestStallWalks(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	t.Parallel()
 	openings := StallOpenings()
 	for seed := *flagSeed; seed < *flagSeed+*flagStalls; seed++ {

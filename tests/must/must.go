@@ -1,4 +1,4 @@
-// Package must provides helpers for setup steps that a test cannot continue without.
+// Package must provides helpers for setup steps that a test cannot continue without, and selects tests by suite.
 package must
 
 import (

@@ -2,6 +2,7 @@ package must
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"testing"
@@ -35,19 +36,11 @@ func NeedIP(t testing.TB) {
 	Need(t, "the test needs the package iproute2", err)
 }
 
-// NeedSite skips the test unless ROLLCALL_SITE is 1, which means that the software of `make test-site` is installed.
-func NeedSite(t testing.TB) {
+// SkipForHost skips the test because the host's CPU, kernel or container lacks something that no package provides. CI
+// allows such a skip, and the summary of the run names it.
+func SkipForHost(t testing.TB, format string, args ...any) {
 	t.Helper()
-	if os.Getenv("ROLLCALL_SITE") != "1" {
-		t.Skip("requires third-party software; run: make test-site")
-	}
-}
-
-// NeedTime declares a long test, which `go test -short` skips. It must be the first line of the test's function, where
-// the Makefile finds it and moves the test from `make check` and `make test` to `make test-long`.
-func NeedTime(t testing.TB) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("takes long; run it without -short")
-	}
+	reason := oneLine(fmt.Sprintf(format, args...))
+	t.Attr(AttrHostLacks, reason)
+	t.Skip(reason)
 }

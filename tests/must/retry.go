@@ -1,9 +1,6 @@
 package must
 
-import (
-	"fmt"
-	"strings"
-)
+import "fmt"
 
 // attemptsMax is how often Retry runs an attempt at most.
 const attemptsMax = 4
@@ -20,19 +17,21 @@ type RetriedTest interface {
 // attempt reports its failures to the test as usual, and returns "". An attempt that proves nothing, for example
 // because the computer stalled, returns the reason instead.
 //
-// Retry records each repetition in the test's attribute "retried". If no attempt decides the test, Retry skips it with
-// a message that starts with "inconclusive: ". The summary of a run depends on both words. Calls must not be nested.
+// Retry records each repetition in an attribute. If no attempt decides the test, Retry marks it as inconclusive and
+// skips it. Calls must not be nested.
 func Retry(t RetriedTest, attempt func() (reason string)) {
 	t.Helper()
 	for number := 1; ; number++ {
-		reason := strings.Join(strings.Fields(attempt()), " ") // An attribute must be one line.
+		reason := oneLine(attempt())
 		if reason == "" || t.Failed() {
 			return
 		}
 		if number == attemptsMax {
-			t.Skip(fmt.Sprintf("inconclusive: none of %d attempts decided the test; in the last one, %s", attemptsMax, reason))
+			reason = fmt.Sprintf("none of %d attempts decided the test; in the last one, %s", attemptsMax, reason)
+			t.Attr(AttrInconclusive, reason)
+			t.Skip("inconclusive: " + reason)
 			return
 		}
-		t.Attr("retried", reason)
+		t.Attr(AttrRetried, reason)
 	}
 }

@@ -33,6 +33,7 @@ func TestRetryReportsEveryRepetition(t *testing.T) {
 			reasons: []string{"a", "b", "c", "d"},
 			want: []string{
 				"attempt", "retried=a", "attempt", "retried=b", "attempt", "retried=c", "attempt",
+				"inconclusive=none of 4 attempts decided the test; in the last one, d",
 				"skip inconclusive: none of 4 attempts decided the test; in the last one, d",
 			},
 		},

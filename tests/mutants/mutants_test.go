@@ -50,7 +50,7 @@ const oracle = "mutants/oracle"
 
 // TestMutants checks that the oracle or the named test detects each mutant. The seeds are the same in every run.
 func TestMutants(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	b := newBuilder(t, allMutants)
 	for i, m := range allMutants {
 		t.Run(strings.ReplaceAll(m.name, " ", "_"), func(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 func interpreter(t *testing.T, modules string) string {
 	t.Helper()
 	python := cmp.Or(os.Getenv("ROLLCALL_PYTHON"), "/usr/bin/python3")
-	must.Need(t, "needs Python with "+modules+"; run: make python-tools", exec.Command(python, "-c", "import "+modules).Run())
+	must.Need(t, "needs Python with "+modules+"; run: make install-tools TOOLS=python", exec.Command(python, "-c", "import "+modules).Run())
 	return python
 }
 

@@ -19,7 +19,7 @@ var (
 // must get requests from only a few nodes of each group. If node names do not resolve, the remaining nodes may send
 // requests at a limited rate.
 func TestColdStart(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	shape, limit := Shape{1, *groups, 256}, 30*time.Second
 	if shape.Nodes() > 10_240 {
 		limit = time.Minute

@@ -25,7 +25,7 @@ var (
 
 // TestTable prints the table of faults for each size, and checks the bounds that must hold for all sizes.
 func TestTable(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	row := func(string) {}
 	if testing.Verbose() {
 		row = func(line string) { os.Stdout.WriteString(line) }
@@ -120,7 +120,7 @@ func small() []Fault { return Faults[:5] }
 // TestCostsDoNotGrowWithGroups checks that costs and delays stay the same with four times the groups, at two levels and
 // at three. It compares the worst of several runs.
 func TestCostsDoNotGrowWithGroups(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	few, many, three := Shape{1, 8, 25}, Shape{1, 32, 25}, Shape{4, 8, 25}
 	base := worst(t, Options{Shape: few})
 	for _, larger := range []Options{{Shape: many}, {Shape: three}} {
@@ -240,7 +240,7 @@ func TestVMsFailOverQuickly(t *testing.T) {
 // TestLossyLeadersRemoveNoHealthyNode makes the root and a third of the group leaders lose most of the frames that they
 // send. Each must conclude that its own link is faulty and transfer the leadership. Only these leaders may be removed.
 func TestLossyLeadersRemoveNoHealthyNode(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	lossy := Fault{Name: "leaders lose 80% of what they send", Lasts: time.Minute, Partial: true, Inject: dropMostOutbound, Repair: heal,
 		Select: func(w *World) (affected []*host) {
 			root := w.root()

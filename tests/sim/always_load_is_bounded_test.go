@@ -326,7 +326,7 @@ func reachableBytes(v reflect.Value, seen map[uintptr]bool) (n int) {
 
 // TestDaemonsDoNotGrow reboots and isolates hosts 1,500 times, and compares the size of a daemon that never restarts.
 func TestDaemonsDoNotGrow(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	o := multiGroup(3, 5)
 	o.Kernel, o.Quarantine, o.Prefer = true, 1000, []string{"g0n0"}
 	s := startCluster(t, o)

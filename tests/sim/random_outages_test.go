@@ -52,7 +52,7 @@ func (s scenario) playOutage(outage scenarios.Scenario) {
 // TestOutages takes random hosts away and brings them back in random order. All hosts must share a valid view within
 // seconds, and no host may lose its membership because other hosts were away.
 func TestOutages(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	for seed := uint64(1); seed <= 20; seed++ {
 		o := multiGroup(4, 4)
 		o.Seed, o.Kernel = seed, true
@@ -77,7 +77,7 @@ func TestOutages(t *testing.T) {
 // that contains a dead host may stay valid, and the cluster must not depend on hosts that have left. When all hosts are
 // back, they must agree within seconds.
 func TestSeedsOfOutages(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	if *flagSeed != 0 {
 		playOutages(t, *flagSeed)
 		return

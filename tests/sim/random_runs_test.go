@@ -67,169 +67,169 @@ func draw(seed uint64) Options {
 
 // TestSeeds checks the guarantees in random runs of one group.
 func TestSeeds(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, draw, fixed)
 }
 
 // TestSeedsOfGroups checks the guarantees in random runs of several groups.
 func TestSeedsOfGroups(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, DrawGroups, fixedOfGroups)
 }
 
 // TestSeedsOfStalls plays random runs in which the network stalls.
 func TestSeedsOfStalls(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, DrawStalls, fixedOfStalls)
 }
 
 // TestSeedsWithRelays plays random runs of several groups under the rules of a large cluster.
 func TestSeedsWithRelays(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawRelays, 80)
 }
 
 // TestSeedsWithLocalDisks checks V6 and the other guarantees under random faults and operator commands.
 func TestSeedsWithLocalDisks(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawLocalDisks, 100)
 }
 
 // TestSeedsWithGracePeriod plays random runs whose VMs have recorded local disks, or shared ones.
 func TestSeedsWithGracePeriod(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawGracePeriod, 60)
 }
 
 // TestSeedsOfMoments plays random runs whose faults come at moments of the protocol.
 func TestSeedsOfMoments(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawMoments, 75)
 }
 
 // TestSeedsOfRestarts plays random runs with one power failure after another.
 func TestSeedsOfRestarts(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawRestarts, 40)
 }
 
 // TestSeedsOfVotes plays random runs in which the partition changes while the founders vote for a restart.
 func TestSeedsOfVotes(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawVotes, 20)
 }
 
 // TestSeedsWithHighCounters plays random runs of clusters that have a long history.
 func TestSeedsWithHighCounters(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawCounters, 20)
 }
 
 // TestSeedsWithMixedProfiles plays random rolling changes of the interval and the rounds.
 func TestSeedsWithMixedProfiles(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawProfiles, 100)
 }
 
 // TestSeedsWithBadLinks plays random runs in which a leader's link loses packets or flaps.
 func TestSeedsWithBadLinks(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawBadLinks, 25)
 }
 
 // TestSeedsWithShortIntervals plays random runs in which the interval is shorter than a message or a stall.
 func TestSeedsWithShortIntervals(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawShortIntervals, 32)
 }
 
 // TestSeedsWithAliases plays random runs in which the configuration lists other addresses than the daemons announce.
 func TestSeedsWithAliases(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawAliases, 40)
 }
 
 // TestSeedsOfPartitions plays random runs in which the partition changes several times during a change of the voters.
 func TestSeedsOfPartitions(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawPartitions, 100)
 }
 
 // TestSeedsOfUplinks plays random runs with VMs in which a group that has used many generations is cut off.
 func TestSeedsOfUplinks(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawUplinks, 40)
 }
 
 // TestSeedsOfSites plays random runs with empty and slow disks, new addresses and names, and lost frames.
 func TestSeedsOfSites(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawSites, 100)
 }
 
 // TestSeedsOfLongOutages plays random runs in which frames are lost for minutes or hours while messages arrive.
 func TestSeedsOfLongOutages(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawLongOutages, 10)
 }
 
 // TestSeedsOfShutdowns plays random runs in which an operator shuts the cluster down during other faults.
 func TestSeedsOfShutdowns(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawShutdowns, 60)
 }
 
 // TestSeedsOfLosses plays random runs in which an operator forces a recovery as the manual describes.
 func TestSeedsOfLosses(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawLosses, 60)
 }
 
 // TestSeedsOfReforms plays random runs in which a group is re-formed while its old generation may continue.
 func TestSeedsOfReforms(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawReforms, 30)
 }
 
 // TestSeedsWithServiceNodes plays random runs in which the founders hold all seats, and compute nodes lose power.
 func TestSeedsWithServiceNodes(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawServiceNodes, 60)
 }
 
 // TestSeedsWithOneHead plays random faults and an administrator's work on the only head node.
 func TestSeedsWithOneHead(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawHeads(1), 40)
 }
 
 // TestSeedsWithTwoHeads also demands that the head node with the deciding vote suffices.
 func TestSeedsWithTwoHeads(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawHeads(2), 60)
 }
 
 // TestSeedsWithThreeHeads also demands that any majority of the head nodes suffices.
 func TestSeedsWithThreeHeads(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawHeads(3), 60)
 }
 
 // TestSeedsOfRoutineWork plays a first boot, and then replacements, outages and repairs of head nodes, one at a time.
 func TestSeedsOfRoutineWork(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawRoutine, 40)
 }
 
 // TestSeedsOfFounders plays random runs in which the founders change, while some nodes keep their old files.
 func TestSeedsOfFounders(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawFounders, 60)
 }
 
 // TestSeedsOfRecords plays random runs with leftover, cloned and restored records.
 func TestSeedsOfRecords(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawRecords, 60)
 }
 
@@ -435,7 +435,7 @@ func TestRunsAreDeterministic(t *testing.T) {
 
 // TestSeedsThatOnceFailed replays the fresh seeds that found faults in the protocol or in a checker.
 func TestSeedsThatOnceFailed(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	for name, seeds := range map[string][]uint64{
 		"groups":      {172228813806924, 193861876023137, 62082757185658, 62082757187181},
 		"aliases":     {64297347809437},
@@ -512,7 +512,7 @@ func repeatMessages(o *Options) {
 
 // TestRepeatedMessagesBreakNoGuarantee plays random runs in which old messages arrive again.
 func TestRepeatedMessagesBreakNoGuarantee(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	for name, draw := range map[string]func(uint64) Options{"votes": drawVotes, "restarts": drawRestarts, "groups": DrawGroups} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(10) {

@@ -203,7 +203,7 @@ func TestAwaitedNodesBlockNoDeparture(t *testing.T) {
 
 // TestWorkWhileNodesAreAwaited does an administrator's work, and injects other faults, while dead nodes are awaited.
 func TestWorkWhileNodesAreAwaited(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	for name, work := range map[string]func(s scenario, rest []*host) []*host{
 		"shutdown": func(s scenario, rest []*host) []*host {
 			rest[0].try(protocol.OrderShutdown)

@@ -12,7 +12,7 @@ import (
 // TestWaitingNodesFindFewMembersInTime connects many waiting nodes without disks to a cluster whose founders are off.
 // Four of its seven voters still run (G8).
 func TestWaitingNodesFindFewMembersInTime(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	for name, c := range map[string]struct {
 		sizes     []int
 		on, seeds int

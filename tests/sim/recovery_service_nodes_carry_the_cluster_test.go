@@ -155,14 +155,14 @@ func TestReinstalledHeadNodeWaitsOnlyOnce(t *testing.T) {
 // TestComputeNodeAbandonsNoInstance replays a run in which a compute node votes for a restart, while its file names a
 // single founder with the only seat. Only that founder may conclude that the record is lost.
 func TestComputeNodeAbandonsNoInstance(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	replayPlan(t, drawServiceNodes(73101862763301))
 }
 
 // TestFounderGetsASeatIfAllAreTaken replays a run in which the setting changes while an extra seat is taken, and one of
 // two founders has none.
 func TestFounderGetsASeatIfAllAreTaken(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	replayPlan(t, drawServiceNodes(73101862763313))
 }
 

@@ -176,7 +176,7 @@ func TestGroupReturnsToNewRootUnderLeaderWithoutRoute(t *testing.T) {
 // TestGroupReturnsDespiteSecondFault ends the outage of a group while another fault begins. The group must return
 // promptly and then keep its leader.
 func TestGroupReturnsDespiteSecondFault(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	for name, fault := range map[string]func(s scenario, leader *host, rest []*host){
 		"none":     func(scenario, *host, []*host) {},
 		"no route": func(s scenario, l *host, _ []*host) { s.cutFromOtherGroups(l) },

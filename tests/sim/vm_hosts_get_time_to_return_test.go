@@ -19,19 +19,19 @@ import (
 
 // TestSeedsWithVMsAndOneHead plays random commands for VMs during an administrator's work on the only head node.
 func TestSeedsWithVMsAndOneHead(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawHeadsWithVMs(1), 30)
 }
 
 // TestSeedsWithVMsAndTwoHeads also demands that the table outlasts the disk of either head node.
 func TestSeedsWithVMsAndTwoHeads(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawHeadsWithVMs(2), 15)
 }
 
 // TestSeedsWithVMsAndThreeHeads is like TestSeedsWithVMsAndTwoHeads, with three.
 func TestSeedsWithVMsAndThreeHeads(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	playSeeds(t, drawHeadsWithVMs(3), 20)
 }
 

@@ -5,6 +5,8 @@
 //	tests/testreport/testreport.sh run NAME COMMAND...
 //	tests/testreport/testreport.sh summary DIRECTORY
 //	tests/testreport/testreport.sh part NAME COMMAND...
+//	tests/testreport/testreport.sh gate DIRECTORY
+//	tests/testreport/testreport.sh select SUITE
 //
 // A layer is one command that prints the events of `go test -json`. Testreport prints the layer's progress, and the
 // output of the tests that fail. If the command has the argument -v, it prints all output.
@@ -12,14 +14,14 @@
 // A run is a command that starts several layers, which store their results in the directory ROLLCALL_RESULTS. Only the
 // outermost run prints a summary, and a layer outside any run prints its own. A caller that sets ROLLCALL_RESULTS
 // itself prints the summary with the third form. Such a caller may group layers into parts. A part that runs tests
-// fails if none of them passes.
+// fails if none of them passes. The form gate is a summary that also fails each test which has run in none of its
+// suites. The form select prints the packages and the flag -run for the tests that declare a suite with must.Suite.
 //
-// A test reports a repeated attempt with t.Attr("retried", reason). A test that could reach no verdict ends with
-// t.Skip("inconclusive: " + reason). A test with subtests counts as its subtests, and also as itself if it has an
-// outcome of its own.
+// Tests report repeated attempts and the kinds of their skips in the attributes that package must defines. A test with
+// subtests counts as its subtests, and also as itself if it has an outcome of its own.
 //
 // A layer fails if a test fails or never finishes, if a package does not build, or if no test runs. Two variables make
-// it stricter. ROLLCALL_FORBID_SKIPS=1 forbids the skips that skips.go does not list, and
+// it stricter. ROLLCALL_FORBID_SKIPS=1 forbids all skips but those of must.Suite and must.SkipForHost, and
 // ROLLCALL_FORBID_INCONCLUSIVE=1 forbids inconclusive tests.
 package main
 
@@ -28,6 +30,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 )
 
@@ -72,12 +75,22 @@ func (r runner) dispatch(args []string) error {
 		return r.run(args[1], args[2:])
 	case len(args) >= 3 && args[0] == "part" && r.results != "":
 		return r.part(args[1], args[2:])
-	case len(args) == 2 && args[0] == "summary":
+	case len(args) == 2 && (args[0] == "summary" || args[0] == "gate"):
 		results, err := loadResults(args[1])
 		if err != nil {
 			return err
 		}
+		if args[0] == "gate" {
+			results = withGate(results)
+		}
 		return r.summarize(results)
+	case len(args) == 2 && args[0] == "select":
+		selection, err := selectSuite(os.DirFS("."), args[1])
+		if err != nil {
+			return err
+		}
+		_, err = fmt.Fprintln(r.out, strings.Join(selection, " "))
+		return err
 	}
-	return errors.New("usage: testreport layer NAME COMMAND... | run NAME COMMAND... | summary DIRECTORY | part NAME COMMAND... (inside a run)")
+	return errors.New("usage: testreport layer|run NAME COMMAND... | part NAME COMMAND... (inside a run) | summary|gate DIRECTORY | select SUITE")
 }

@@ -18,6 +18,10 @@ const (
 	failed       outcome = "failed"
 	skipped      outcome = "skipped"
 	inconclusive outcome = "inconclusive"
+	// leftOut means that the layer has selected none of the test's suites.
+	leftOut outcome = "left out"
+	// passedInGuest means that another test has run the test in a VM. Only that other test counts as passed.
+	passedInGuest outcome = "passed in a guest"
 )
 
 // result describes how one test ended.
@@ -26,8 +30,10 @@ type result struct {
 	Package string // Package is the test's directory, or the name of a command that failed outside any package.
 	Test    string // Test is empty for a failure outside any test.
 	Outcome outcome
-	Reason  string   // Reason is empty if the test passed.
+	Reason  string   // Reason is empty if the test passed, and lists the suites of a test that was left out.
 	Retries []string // Retries has the reason for each attempt that was repeated.
+	// IsHostLimit is true if the test skipped for a reason that no installation can fix.
+	IsHostLimit bool
 }
 
 func count(results []result, o outcome) int {

@@ -186,7 +186,7 @@ func withExit(results []result, command string, exit error) []result {
 		return results
 	case exit != nil:
 		return append(results, result{Package: command, Outcome: failed, Reason: "the command failed: " + exit.Error()})
-	case len(results) == 0:
+	case len(results) == count(results, leftOut):
 		return []result{{Package: command, Outcome: failed, Reason: "no test ran"}}
 	}
 	return results

@@ -8,6 +8,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"rollcall/tests/must"
 )
 
 // event is one line of `go test -json`. See `go doc cmd/test2json` and `go help buildjson`.
@@ -39,6 +41,7 @@ type runningPackage struct {
 type runningTest struct {
 	output   transcript
 	retries  []string
+	skip     result           // skip is the result that an attribute has announced for a skip. Its Outcome is empty otherwise.
 	subtests map[outcome]bool // subtests holds the outcomes of the finished subtests.
 }
 
@@ -59,7 +62,7 @@ func (s *stream) handleLine(line string) {
 	}
 	p := s.packages[e.Package]
 	if p == nil {
-		p = &runningPackage{dir: strings.TrimPrefix(e.Package, "rollcall/"), tests: map[string]*runningTest{}}
+		p = &runningPackage{dir: directoryOf(e.Package), tests: map[string]*runningTest{}}
 		s.packages[e.Package] = p
 	}
 	switch {
@@ -102,44 +105,63 @@ func (s *stream) handleTest(p *runningPackage, e event) {
 	}
 	switch e.Action {
 	case "attr":
-		if e.Key == "retried" {
-			t.retries = append(t.retries, e.Value)
-		}
+		s.handleAttribute(t, e)
 	case "pass":
 		if !t.output.hasPassed { // The test called exit(0), and go test attributes the end of the package to it.
 			s.endPackage(e.Package, "")
 			return
 		}
-		s.endTest(p, e.Test, passed, "")
+		s.endTest(p, e.Test, result{Outcome: passed})
 	case "fail":
-		s.endTest(p, e.Test, failed, t.output.failureReason())
+		s.endTest(p, e.Test, result{Outcome: failed, Reason: t.output.failureReason()})
 	case "skip":
-		o, reason := t.output.skipReason()
-		s.endTest(p, e.Test, o, reason)
+		if t.skip.Outcome == "" {
+			t.skip = result{Outcome: skipped, Reason: t.output.lastMessage()}
+		}
+		s.endTest(p, e.Test, t.skip)
 	}
 }
 
-func (s *stream) endTest(p *runningPackage, name string, o outcome, reason string) {
+func (s *stream) handleAttribute(t *runningTest, e event) {
+	switch e.Key {
+	case must.AttrRetried:
+		t.retries = append(t.retries, e.Value)
+	case must.AttrInconclusive:
+		t.skip = result{Outcome: inconclusive, Reason: shorten(e.Value)}
+	case must.AttrLeftOut:
+		t.skip = result{Outcome: leftOut, Reason: e.Value}
+	case must.AttrHostLacks:
+		t.skip = result{Outcome: skipped, Reason: shorten(e.Value), IsHostLimit: true}
+	case must.AttrPassedInGuest:
+		pkg, test, _ := strings.Cut(e.Value, " ")
+		s.results = append(s.results, result{Package: directoryOf(pkg), Test: test, Outcome: passedInGuest})
+	}
+}
+
+func directoryOf(importPath string) string { return strings.TrimPrefix(importPath, "rollcall/") }
+
+// endTest completes and records the result of a test.
+func (s *stream) endTest(p *runningPackage, name string, r result) {
 	t := p.tests[name]
 	delete(p.tests, name)
 	s.latest = name
 	if parent := p.parentOf(name); parent != nil {
-		parent.subtests[o] = true
+		parent.subtests[r.Outcome] = true
 		maps.Copy(parent.subtests, t.subtests)
 	}
-	if o == failed {
+	if r.Outcome == failed {
 		p.hasFailures = true
 	}
 	// The output of an inconclusive test shows how its attempts failed.
-	if !s.verbose && (o == failed || o == inconclusive) {
-		fmt.Fprintf(s.out, "--- %s: %s %s\n%s", strings.ToUpper(string(o)), p.dir, name, t.output.String())
+	if !s.verbose && (r.Outcome == failed || r.Outcome == inconclusive) {
+		fmt.Fprintf(s.out, "--- %s: %s %s\n%s", strings.ToUpper(string(r.Outcome)), p.dir, name, t.output.String())
 	}
-	if o == passed && t.subtests[inconclusive] {
-		o = inconclusive
-		reason = "a subtest was inconclusive"
+	if r.Outcome == passed && t.subtests[inconclusive] {
+		r = result{Outcome: inconclusive, Reason: "a subtest was inconclusive"}
 	}
-	if !t.isCountedBySubtests(o) {
-		s.results = append(s.results, result{Package: p.dir, Test: name, Outcome: o, Reason: reason, Retries: t.retries})
+	if !t.isCountedBySubtests(r.Outcome) {
+		r.Package, r.Test, r.Retries = p.dir, name, t.retries
+		s.results = append(s.results, r)
 	}
 }
 
@@ -151,7 +173,8 @@ func (t *runningTest) isCountedBySubtests(o outcome) bool {
 	if o == passed {
 		return len(t.subtests) > 0
 	}
-	return t.subtests[o]
+	// A subtest may have skipped for an allowed reason, and its parent for a forbidden one.
+	return o != skipped && t.subtests[o]
 }
 
 // parentOf returns the running test that started a subtest, or nil. The name of a subtest may itself contain slashes.
@@ -178,7 +201,7 @@ func (s *stream) endPackage(name, failure string) {
 		reason += ": " + p.crash
 	}
 	for _, test := range slices.Backward(slices.Sorted(maps.Keys(p.tests))) { // Subtests end before their parents.
-		s.endTest(p, test, failed, reason)
+		s.endTest(p, test, result{Outcome: failed, Reason: reason})
 	}
 	if failure != "" && !p.hasFailures {
 		s.results = append(s.results, result{Package: p.dir, Outcome: failed, Reason: failure})
@@ -198,5 +221,5 @@ func (s *stream) progress() string {
 	if s.latest == "" {
 		return ""
 	}
-	return fmt.Sprintf(", %d tests finished, most recently %s", len(s.results), s.latest)
+	return fmt.Sprintf(", %d tests finished, most recently %s", len(s.results)-count(s.results, leftOut), s.latest)
 }

@@ -18,8 +18,8 @@ func (r runner) summarize(results []result) error {
 	retries := section{}
 	retried := 0
 	for _, res := range results {
-		if res.Outcome != passed {
-			sections[res.Outcome].add(res.Reason, res)
+		if section, isListed := sections[res.Outcome]; isListed {
+			section.add(res.Reason, res)
 		}
 		if len(res.Retries) > 0 {
 			retries.add(strings.Join(res.Retries, "; "), res)
@@ -31,6 +31,9 @@ func (r runner) summarize(results []result) error {
 	sections[inconclusive].print(r.out, "Inconclusive")
 	sections[failed].print(r.out, "Failed")
 
+	if missing := neverSelected(results); missing != nil {
+		fmt.Fprintf(r.out, "\nLeft out: %d tests of other suites, which tests/README.md lists\n", len(missing))
+	}
 	fmt.Fprintf(r.out, "\n%d passed, %d failed, %d skipped\n", count(results, passed), count(results, failed), count(results, skipped))
 	fmt.Fprintf(r.out, "%d retried, %d inconclusive\n", retried, count(results, inconclusive))
 	if r.policy.rejectsInconclusive(results) {

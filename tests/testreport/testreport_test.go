@@ -81,6 +81,11 @@ func skipping(reason string) string {
 		`{"Action":"skip","Package":"rollcall/p","Test":"TestA"}` + "\n" + ended
 }
 
+// marked returns the events of a test that sets an attribute, and then skips.
+func marked(key, value string) string {
+	return started + `{"Action":"attr","Package":"rollcall/p","Test":"TestA","Key":"` + key + `","Value":"` + value + `"}` + "\n" + skipping("a message")
+}
+
 // replay returns a command that prints events, and then runs a line of shell code.
 func replay(events, then string) []string {
 	return []string{"sh", "-c", `printf %s "$0"; ` + then, events}
@@ -98,10 +103,12 @@ func TestVerdictOfLayer(t *testing.T) {
 	}{
 		{"pass", release, replay(passing, ""), nil, "\n1 passed, 0 failed, 0 skipped\n0 retried, 0 inconclusive\n"},
 		{"skip", policy{}, replay(skipping("needs QEMU"), ""), nil, "Skipped: needs QEMU\n    p (l) TestA\n\n0 passed, 0 failed, 1 skipped\n"},
-		{"skip in CI", ci, replay(skipping("needs QEMU"), ""), errFailed, "allow: needs QEMU\n    p (l) TestA\n\n0 passed, 1 failed, 0 skipped\n"},
-		{"listed skip in CI", ci, replay(skipping("needs VMs: make test-vm"), ""), nil, "\n0 passed, 0 failed, 1 skipped\n"},
-		{"inconclusive in CI", ci, replay(skipping("inconclusive: x"), ""), nil, "\n0 passed, 0 failed, 0 skipped\n0 retried, 1 inconclusive\n"},
-		{"inconclusive in a release", release, replay(skipping("inconclusive: x"), ""), errFailed, "An inconclusive test fails this run."},
+		{"skip in CI", ci, replay(skipping("needs QEMU"), ""), errFailed, "SkipForHost: needs QEMU\n    p (l) TestA\n\n0 passed, 1 failed, 0 skipped\n"},
+		{"no wording excuses a skip", ci, replay(skipping("inconclusive: make test-vm"), ""), errFailed, "\n0 passed, 1 failed, 0 skipped\n"},
+		{"limit of the host", release, replay(marked(must.AttrHostLacks, "no tcx"), ""), nil, "Skipped: no tcx\n    p (l) TestA\n\n0 passed, 0 failed"},
+		{"only other suites", policy{}, replay(marked(must.AttrLeftOut, "vm"), ""), errFailed, "Failed: no test ran\n"},
+		{"inconclusive in CI", ci, replay(marked(must.AttrInconclusive, "x"), ""), nil, "\n0 passed, 0 failed, 0 skipped\n0 retried, 1 inconclusive\n"},
+		{"inconclusive in a release", release, replay(marked(must.AttrInconclusive, "x"), ""), errFailed, "An inconclusive test fails this run."},
 		{"no test", policy{}, replay(ended, ""), errFailed, "Failed: no test ran\n"},
 		{"exit status", policy{}, replay(passing, "exit 3"), errFailed, "Failed: the command failed: exit status 3\n"},
 		{"missing command", policy{}, []string{"/nonexistent"}, errFailed, "Failed: the command failed: "},
@@ -130,7 +137,7 @@ func TestSummaryAddsUpLayers(t *testing.T) {
 	layers := runner{out: io.Discard, results: dir, interval: time.Hour}
 	retried := started + `{"Action":"attr","Package":"rollcall/p","Test":"TestA","Key":"retried","Value":"a stall"}` + "\n"
 	must.Do(t, layers.layer("one", replay(passing+skipping("needs root"), "")))
-	must.Do(t, layers.layer("two", replay(retried+passing+skipping("needs root")+skipping("inconclusive: stalls"), "")))
+	must.Do(t, layers.layer("two", replay(retried+passing+skipping("needs root")+marked(must.AttrInconclusive, "stalls"), "")))
 	killed, err := reserveResults(dir, "killed")
 	must.Do(t, err)
 	must.Do(t, killed.Close())
@@ -261,7 +268,7 @@ func TestLayerPrintsProgress(t *testing.T) {
 // FuzzStream checks that any input yields a summary, and that no test which has started remains without an end.
 func FuzzStream(f *testing.F) {
 	f.Add(passing)
-	f.Add(skipping("inconclusive: x") + started)
+	f.Add(marked(must.AttrInconclusive, "x") + started)
 	f.Fuzz(func(t *testing.T, events string) {
 		s := newStream(io.Discard, false)
 		for line := range strings.Lines(events) {

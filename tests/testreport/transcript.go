@@ -37,22 +37,13 @@ func (t *transcript) add(output string) {
 	}
 }
 
-// messages returns the first line of each message that the test logged.
-func (t *transcript) messages() []string {
-	var lines []string
-	for _, match := range message.FindAllStringSubmatch(t.String(), -1) {
-		lines = append(lines, match[1])
-	}
-	return lines
-}
-
-// lastMessage returns the test's last message, which is usually the one that ended the test.
+// lastMessage returns the first line of the test's last message, which is usually the one that ended the test.
 func (t *transcript) lastMessage() string {
-	messages := t.messages()
-	if len(messages) == 0 || messages[len(messages)-1] == "" {
+	messages := message.FindAllStringSubmatch(t.String(), -1)
+	if len(messages) == 0 || messages[len(messages)-1][1] == "" {
 		return "the test gave no reason"
 	}
-	return shorten(messages[len(messages)-1])
+	return shorten(messages[len(messages)-1][1])
 }
 
 func (t *transcript) failureReason() string {
@@ -60,17 +51,6 @@ func (t *transcript) failureReason() string {
 		return shorten(line)
 	}
 	return t.lastMessage()
-}
-
-// skipReason distinguishes an inconclusive test from a skipped one. It examines all messages, because cleanups may log
-// after t.Skip.
-func (t *transcript) skipReason() (outcome, string) {
-	for _, m := range t.messages() {
-		if reason, ok := strings.CutPrefix(m, "inconclusive: "); ok {
-			return inconclusive, shorten(reason)
-		}
-	}
-	return skipped, t.lastMessage()
 }
 
 func shorten(reason string) string {

@@ -17,7 +17,7 @@ import (
 // TestReleased checks that programs written for any release still compile.
 func TestReleased(t *testing.T) {
 	if shallow, _ := git("rev-parse", "--is-shallow-repository"); string(shallow) != "false\n" {
-		t.Skip("the sources of the releases are in the git history, which this tree lacks")
+		must.SkipForHost(t, "the sources of the releases are in the git history, which this tree lacks")
 	}
 	makefile, err := os.ReadFile(filepath.Join(root, "Makefile"))
 	must.Do(t, err)

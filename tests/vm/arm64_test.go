@@ -1,7 +1,6 @@
 package vm
 
 import (
-	"flag"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -11,19 +10,18 @@ import (
 	"rollcall/tests/vm/machine"
 )
 
-var arm64Packages = flag.String("arm64-packages", "", "run TestARM64Guest with the Debian package in this `directory`")
+// arm64Packages is the directory that `make packages-arm64` fills.
+const arm64Packages = "../../bin/arm64/packages"
 
 // TestARM64Guest runs the commands of the arm64 package as a cluster of three nodes, on a kernel with pages of 16 KiB.
 // The guest keeps virtual time, so the results do not depend on the load of this host.
 func TestARM64Guest(t *testing.T) {
-	if *arm64Packages == "" {
-		t.Skip("needs the arm64 package: make test-arm64")
-	}
+	must.Suite(t, "arm64")
 	kernel, err := machine.FetchARM64(t.Context(), kernelCache(t))
 	must.Do(t, err)
-	archives, err := filepath.Glob(*arm64Packages + "/*.deb")
+	archives, err := filepath.Glob(arm64Packages + "/*.deb")
 	if err != nil || len(archives) != 1 {
-		t.Fatalf("%s contains the packages %q, want one: %v", *arm64Packages, archives, err)
+		t.Fatalf("%s contains the packages %q, want one: %v", arm64Packages, archives, err)
 	}
 	root := t.TempDir()
 	must.Do(t, exec.Command("dpkg-deb", "--extract", archives[0], root).Run())

@@ -22,13 +22,15 @@ var dataPlaneTests = map[string][]string{
 	},
 }
 
-// TestDataPlane tests the frame logic, the clock, routed heartbeats and the VM fence on the kernel that -kernel names.
-// The guest keeps virtual time, so the results do not depend on the load of this host.
+// TestDataPlane tests the frame logic, the clock, routed heartbeats and the VM fence on Linux 6.1, or on the kernel
+// that -kernel names. The guest keeps virtual time, so the results do not depend on the load of this host.
 func TestDataPlane(t *testing.T) {
-	if *kernelImage == "" {
-		t.Skip("needs a kernel: make test-vm KERNEL=IMAGE")
+	must.Suite(t, "vm", "given-kernel")
+	series := "6.1"
+	if *kernelImage != "" {
+		series = givenKernel
 	}
-	kernel, files := kernelOf(t, givenKernel).WithModules("bridge", "tun"), machine.Files{}
+	kernel, files := kernelOf(t, series).WithModules("bridge", "tun"), machine.Files{}
 	for _, binary := range []string{"kernel.test", "fence.test"} {
 		files["/bin/"+binary] = filepath.Join(binaries, binary)
 	}

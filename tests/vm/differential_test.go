@@ -13,14 +13,12 @@ import (
 	"rollcall/tests/vm/machine"
 )
 
-var differentialSteps = flag.Int("differential-steps", 0, "run TestDifferentialOnOldestKernel with this `number` of frames for each entry program")
+var differentialSteps = flag.Int("differential-steps", 550_000, "the `number` of frames for each entry program in TestDifferentialOnOldestKernel")
 
 // TestDifferentialOnOldestKernel compares the BPF programs with package control/rules on Linux 5.10, where the loader
 // replaces the features that the kernel lacks.
 func TestDifferentialOnOldestKernel(t *testing.T) {
-	if *differentialSteps == 0 {
-		t.Skip("takes minutes: make test-vm-differential")
-	}
+	must.Suite(t, "vm-differential")
 	kernel := kernelOf(t, "5.10")
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute+time.Duration(*differentialSteps)*5*time.Millisecond)
 	defer cancel()

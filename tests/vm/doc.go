@@ -4,6 +4,6 @@
 //
 // With make test-vm KERNEL=IMAGE, only TestKernel and TestDataPlane run, on that kernel.
 //
-// The tests run under make test-vm, which sets ROLLCALL_VM to the directory in which kernels are cached. Without that
-// variable they are skipped. The tests of Rollcall's own virtual clusters are in tests/site/vms.
+// The tests run under make test-vm, which selects their suite and sets ROLLCALL_VM to the directory in which kernels
+// are cached. The tests of Rollcall's own virtual clusters are in tests/site/vms.
 package vm

@@ -24,9 +24,11 @@ func TestHost(t *testing.T) {
 	guest, err := kernel.BootAlone(ctx, files)
 	must.Do(t, err)
 	defer guest.Close()
-	out, err := guest.Run(ctx, append([]string{"host.test", "-in-guest", "-test.v", "-test.timeout=0"}, strings.Fields(*hostArguments)...)...)
+	command := []string{"env", "ROLLCALL_SUITE=guest", "host.test", "-test.v", "-test.timeout=0"}
+	out, err := guest.Run(ctx, append(command, strings.Fields(*hostArguments)...)...)
 	t.Log(out)
 	if err != nil || strings.Contains(out, "--- SKIP") {
 		t.Fatalf("a test failed or was skipped: %.200v\nthe console:\n%s", err, guest.Console())
 	}
+	must.RecordGuest(t, "rollcall/tests/vm/host", out)
 }

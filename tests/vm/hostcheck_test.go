@@ -1,7 +1,6 @@
 package vm
 
 import (
-	"flag"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -9,10 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
-
-var hostCheck = flag.Bool("host-check", false, "run TestHostCheck, which takes several minutes")
 
 // siteCheck fails in the daemon's sandbox, which hides /root and makes /var read-only. It also needs some CPU time.
 const siteCheck = `#!/bin/sh
@@ -34,9 +32,7 @@ echo $(($(date +%s) - began))`
 // TestHostCheck checks the shipped units: a site's check runs outside the sandbox, busy CPUs cause no finding, and a
 // hung disk is named in time without delaying a restart.
 func TestHostCheck(t *testing.T) {
-	if !*hostCheck {
-		t.Skip("takes several minutes: make test-host-check")
-	}
+	must.Suite(t, "host-check")
 	kernelOf(t, "6.1")
 	h := &host{rig: newRig(t, nil), disk: debianDisk(t)}
 	h.start()

@@ -14,7 +14,7 @@ import (
 
 var (
 	allFabrics = flag.Bool("all-fabrics", false, "run TestInfiniBand with every combination of kernel, mode, IP version and bond")
-	previous   = flag.String("previous", "", "rollcalld of release 0.3; with it, TestInfiniBand also tests the upgrade")
+	previous   = flag.String("previous", "", "rollcalld of the previous release; with it, TestInfiniBand also tests the upgrade")
 )
 
 // fabricCase is one guest in which the tests of package infiniband run.
@@ -43,6 +43,7 @@ func fabricCases() (all []fabricCase) {
 // TestInfiniBand runs daemons on the kernel's ib_ipoib driver. The guests keep virtual time, so the results do not
 // depend on the load of this host.
 func TestInfiniBand(t *testing.T) {
+	must.Suite(t, "vm", "fabrics")
 	cache := kernelCache(t)
 	files := machine.Files{"/bin/infiniband.test": filepath.Join(t.TempDir(), "infiniband.test")}
 	must.Do(t, machine.BuildTest(t.Context(), files["/bin/infiniband.test"], "rollcall/tests/vm/infiniband"))
@@ -68,12 +69,14 @@ func TestInfiniBand(t *testing.T) {
 }
 
 func (c fabricCase) run(ctx context.Context, t *testing.T, guest *machine.Alone) {
-	runTests := func(binary, pattern string, flags ...string) {
-		out, err := guest.Run(ctx, append([]string{binary, "-test.v", "-test.timeout=0", "-test.run=" + pattern}, flags...)...)
+	runTests := func(binary, pattern string, flags ...string) string {
+		command := []string{"env", "ROLLCALL_SUITE=guest", binary, "-test.v", "-test.timeout=0", "-test.run=" + pattern}
+		out, err := guest.Run(ctx, append(command, flags...)...)
 		t.Log(out)
 		if err != nil || !strings.Contains(out, "--- PASS") || strings.Contains(out, "\n--- SKIP") {
 			t.Fatalf("%s failed or skipped a test: %.200v\nthe console:\n%s", binary, err, guest.Console())
 		}
+		return out
 	}
 	runTests("kernel.test", "TestStacked")
 	flags := []string{"-mode=" + c.mode, fmt.Sprint("-ipv6=", c.ipv6), fmt.Sprint("-bond=", c.bond)}
@@ -81,7 +84,7 @@ func (c fabricCase) run(ctx context.Context, t *testing.T, guest *machine.Alone)
 	if *previous != "" && !c.bond { // With bonds, the fabric has too few adapters for a third cluster.
 		tests, flags = tests+"|TestUpgrade", append(flags, "-previous=/bin/rollcalld-previous")
 	}
-	runTests("infiniband.test", tests, flags...)
+	must.RecordGuest(t, "rollcall/tests/vm/infiniband", runTests("infiniband.test", tests, flags...))
 	if console := guest.Console(); strings.Contains(console, "WARNING:") || strings.Contains(console, "BUG:") {
 		t.Errorf("the kernel reported a defect:\n%s", console)
 	}

@@ -48,6 +48,7 @@ rollcall wait 'n[1-3]' alive`
 // TestKernel runs all scenarios on the same three VMs for each cluster, because booting takes most of the time. Each
 // cluster ends with another kind of crash, because a crashed VM does not return and the group survives only one.
 func TestKernel(t *testing.T) {
+	must.Suite(t, "vm", "given-kernel")
 	type cluster struct {
 		series    []string // series names the kernel of each VM. The first VM leads, and the second is the member under test.
 		lastName  string

@@ -16,7 +16,8 @@ import (
 func TestNFS(t *testing.T) {
 	kernel := kernelOf(t, "6.1").WithModules("nfsd", "nfsv4")
 	binary := filepath.Join(t.TempDir(), "vmd.test")
-	must.Do(t, machine.BuildTest(t.Context(), binary, "rollcall/cmd/internal/vm/vmd"))
+	const vmd = "rollcall/cmd/internal/vm/vmd"
+	must.Do(t, machine.BuildTest(t.Context(), binary, vmd))
 	t.Parallel()
 	ctx, cancel := beforeDeadline(t)
 	defer cancel()
@@ -24,7 +25,7 @@ func TestNFS(t *testing.T) {
 	must.Do(t, err)
 	defer guest.Close()
 	// The test runs in the background and writes to the console, because a process cannot exit while its NFS files hang.
-	_, err = guest.Run(ctx, "sh", "-c", "vmd.test -test.v -test.timeout=5m -test.run=TestOnNFS -nfs-guest >/dev/console 2>&1 &")
+	_, err = guest.Run(ctx, "sh", "-c", "ROLLCALL_SUITE=guest vmd.test -test.v -test.timeout=5m -test.run=TestOnNFS >/dev/console 2>&1 &")
 	for err == nil && !testEnded.MatchString(guest.Console()) {
 		time.Sleep(100 * time.Millisecond)
 		err = ctx.Err()
@@ -33,6 +34,7 @@ func TestNFS(t *testing.T) {
 	if err != nil || !strings.Contains(guest.Console(), "--- PASS") {
 		t.Fatalf("TestOnNFS did not pass: %v", err)
 	}
+	must.RecordGuest(t, vmd, guest.Console())
 }
 
 // testEnded matches the output with which a test binary reports a result or a timeout.

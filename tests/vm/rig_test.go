@@ -33,7 +33,7 @@ func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
 
 func buildAndRun(m *testing.M) int {
 	if os.Getenv("ROLLCALL_VM") == "" {
-		return m.Run() // All tests that need VMs skip themselves.
+		return m.Run() // No test that needs a VM can run.
 	}
 	dir, err := os.MkdirTemp("", "rollcall-vm-")
 	if err == nil {
@@ -62,17 +62,18 @@ type rig struct {
 	logs  string        // logs is the directory of the console logs and the initramfs images.
 }
 
-// kernelCache returns the directory in which kernels are kept, and skips the test if none is named.
+// kernelCache returns the directory in which kernels are kept, and puts the test into the suite vm.
 func kernelCache(t *testing.T) string {
 	t.Helper()
+	must.Suite(t, "vm")
 	cache := os.Getenv("ROLLCALL_VM")
 	if cache == "" {
-		t.Skip("needs virtual machines: make test-vm")
+		t.Fatal("ROLLCALL_VM does not name a directory for the kernels; run: make test-vm")
 	}
 	return cache
 }
 
-// kernelOf fetches a kernel, or skips the test if VM tests are not enabled.
+// kernelOf fetches a kernel, and puts the test into the suite vm.
 func kernelOf(t *testing.T, series string) *machine.Kernel {
 	t.Helper()
 	cache := kernelCache(t)

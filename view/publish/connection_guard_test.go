@@ -35,7 +35,7 @@ func TestUserWhoKeepsConnectingIsDenied(t *testing.T) {
 	must.Do(t, err)
 	defer l.Close()
 	if _, err := unix.Getxattr(path, "system.posix_acl_access", nil); errors.Is(err, unix.EOPNOTSUPP) {
-		t.Skip("needs a kernel with ACLs on tmpfs")
+		must.SkipForHost(t, "needs a kernel with ACLs on tmpfs")
 	}
 	connectAs := func(uid uintptr) error {
 		fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)

@@ -36,7 +36,7 @@ func main() {
 // from a checkout. There is no network: git finds the server's repository in a directory, and modules come from the
 // cache.
 func TestModuleFromOutside(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	_, err := exec.LookPath("git")
 	must.Need(t, "needs git", err)
 	manual, err := os.ReadFile("../../docs/programs.md")

@@ -27,6 +27,9 @@ const seccompModeEnv = "ROLLCALL_TEST_SECCOMP"
 // TestReaderMakesNoSystemCall uses a Reader in a child process under a seccomp filter. The filter kills the child for
 // any system call that the reading thread makes.
 func TestReaderMakesNoSystemCall(t *testing.T) {
+	if what := os.Getenv(seccompModeEnv); what != "" {
+		becomeSeccompChild(t, what)
+	}
 	h := newHost(t)
 	h.publish(viewForEpoch(7))
 	h.grantLease(1, 7, time.Hour)
@@ -56,7 +59,7 @@ func killedBySeccomp(err error) bool {
 
 func runSeccompChild(t *testing.T, h *host, what string) error {
 	t.Helper()
-	cmd := exec.Command(os.Args[0], "-test.run=^TestSeccompChild$")
+	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), seccompModeEnv+"="+what, "SOCKET="+h.socket, "GODEBUG=asyncpreemptoff=1")
 	out, err := cmd.CombinedOutput()
 	if err != nil && len(out) > 0 {
@@ -65,12 +68,8 @@ func runSeccompChild(t *testing.T, h *host, what string) error {
 	return err
 }
 
-// TestSeccompChild is the child process. It exits without output, because writing would be a system call.
-func TestSeccompChild(t *testing.T) {
-	what := os.Getenv(seccompModeEnv)
-	if what == "" {
-		t.Skip("runs as a child of TestReaderMakesNoSystemCall")
-	}
+// becomeSeccompChild is the child process. It exits without output, because writing would be a system call.
+func becomeSeccompChild(t *testing.T, what string) {
 	r, err := Open(os.Getenv("SOCKET"))
 	must.Do(t, err)
 	if !r.Valid() {

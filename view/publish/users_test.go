@@ -167,7 +167,7 @@ func TestUserWhoseConnectionsCannotBeClosedIsDenied(t *testing.T) {
 	path := ViewSocket(publicSocket(t))
 	l, guard := listenAsOnOldKernel(t, path)
 	if _, err := unix.Getxattr(path, aclAttribute, nil); errors.Is(err, unix.EOPNOTSUPP) {
-		t.Skip("needs a kernel with ACLs on tmpfs")
+		must.SkipForHost(t, "needs a kernel with ACLs on tmpfs")
 	}
 	guard.maxDelayed = 2
 	for range guard.maxDelayed + 1 {
@@ -196,7 +196,7 @@ func TestListenerRefusesDescriptorsIfTheKernelCan(t *testing.T) {
 	must.Do(t, err)
 	defer f.Close()
 	if _, err := unix.GetsockoptInt(int(f.Fd()), unix.SOL_SOCKET, unix.SO_PASSRIGHTS); err != nil {
-		t.Skip("needs a kernel with SO_PASSRIGHTS")
+		must.SkipForHost(t, "needs a kernel with SO_PASSRIGHTS")
 	}
 	if _, _, err := c.WriteMsgUnix([]byte("x"), unix.UnixRights(0), nil); !errors.Is(err, unix.EPERM) {
 		t.Errorf("sending a descriptor gives %v", err)

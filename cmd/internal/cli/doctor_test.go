@@ -162,7 +162,7 @@ func TestDoctorInterface(t *testing.T) {
 	} {
 		l := &netlink.Tuntap{Name: name, Mode: mode, Queues: 1, Flags: netlink.TUNTAP_MULTI_QUEUE_DEFAULTS}
 		if err := netlink.LinkAdd(l); err != nil {
-			t.Skip("this kernel has no tun devices: ", err)
+			must.SkipForHost(t, "this kernel has no tun devices: %v", err)
 		}
 		defer l.Fds[0].Close()
 		must.Do(t, netlink.LinkSetUp(l))

@@ -45,7 +45,7 @@ func countAccesses(t *testing.T, watched *byte, f func()) uint64 {
 	}
 	fd, err := unix.PerfEventOpen(&event, 0, -1, -1, unix.PERF_FLAG_FD_CLOEXEC)
 	if err != nil {
-		t.Skipf("needs a hardware watchpoint: %v", err)
+		must.SkipForHost(t, "needs a hardware watchpoint: %v", err)
 	}
 	defer unix.Close(fd)
 	f()
@@ -53,7 +53,7 @@ func countAccesses(t *testing.T, watched *byte, f func()) uint64 {
 	_, err = unix.Read(fd, count[:])
 	must.Do(t, err)
 	if count == [8]byte{} {
-		t.Skip("needs a hardware watchpoint: this CPU counted no access")
+		must.SkipForHost(t, "needs a hardware watchpoint: this CPU counted no access")
 	}
 	return binary.NativeEndian.Uint64(count[:])
 }

@@ -50,7 +50,7 @@ func (p *Plan) findPeers() (list []*tunable, err error) {
 	}
 	if p.Corosync != "" {
 		if _, err := exec.LookPath(p.Corosync); err != nil {
-			return nil, fmt.Errorf("find corosync: %w; install it with: make bench-tools", err)
+			return nil, fmt.Errorf("find corosync: %w; install it with: make install-tools TOOLS=bench", err)
 		}
 		list = append(list, p.corosync())
 	}

@@ -56,7 +56,7 @@ func (r Runtime) install(dir string) error {
 	for name, program := range r.Commands {
 		path, err := exec.LookPath(program)
 		if err != nil {
-			return fmt.Errorf("%w; make mpi-tools installs it", err)
+			return fmt.Errorf("%w; install it with: make install-tools TOOLS=mpi", err)
 		}
 		// A link would not work, because launchers look for their other programs next to the name that started them.
 		if err := os.WriteFile(filepath.Join(bin, name), fmt.Appendf(nil, "#!/bin/sh\nexec '%s' \"$@\"\n", path), 0o755); err != nil {

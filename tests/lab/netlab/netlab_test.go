@@ -219,7 +219,7 @@ func TestBridgesBypassNetfilter(t *testing.T) {
 	const setting = "/proc/sys/net/bridge/bridge-nf-call-iptables"
 	ofHost, err := os.ReadFile(setting)
 	if err != nil {
-		t.Skip("br_netfilter is not loaded")
+		must.SkipForHost(t, "br_netfilter is not loaded")
 	}
 	var ofLab []byte
 	err = inside(switchNamespace(build(t, 1, false).config.Lab), func() (err error) {

@@ -41,7 +41,9 @@ func (p *Plan) report(out io.Writer, r *result) {
 	case len(r.violations) > 0:
 		end("fail", logged+r.failure())
 	case r.hasStalled:
-		end("skip", logged+"inconclusive: the host stalled in every attempt")
+		const reason = "the host stalled in every attempt"
+		emit(testEvent{Action: "attr", Test: name, Key: "inconclusive", Value: reason})
+		end("skip", logged+reason)
 	default:
 		end("pass", "--- PASS: "+name)
 	}

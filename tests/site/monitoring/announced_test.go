@@ -9,13 +9,13 @@ import (
 )
 
 func TestAnnouncedRacks(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	promtool(t, "", "test", "rules", "announced.yml")
 }
 
 // A node that is off for a repair is not in the view, so it must not excuse the silence of a member.
 func TestNodeWithoutMetricsAlertsDuringRepairOfAnother(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	s := startSite(t, cluster.Options{})
 	r := record(t, s.Cluster)
 	broken, resumed := secondRack[3], secondRack[0]
@@ -34,6 +34,6 @@ func TestNodeWithoutMetricsAlertsDuringRepairOfAnother(t *testing.T) {
 }
 
 func TestCanceledAnnouncementsExcuseNothing(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	promtool(t, "", "test", "rules", "canceled.yml")
 }

@@ -217,7 +217,7 @@ func (s site) splitInto(clusters ...string) {
 
 // TestEachCauseRaisesOneAlert causes each fault on real daemons, and replays their metrics.
 func TestEachCauseRaisesOneAlert(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	for _, c := range slices.Concat(causes, vmCauses) {
 		t.Run(c.name, func(t *testing.T) {
 			s := startSite(t, c.options)

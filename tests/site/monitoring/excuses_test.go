@@ -58,7 +58,7 @@ func newModel(t *testing.T) *model {
 // TestEveryExcuseEnds checks that routine work raises no alert, and that a node that is down without a current
 // announcement raises one, whatever happened before.
 func TestEveryExcuseEnds(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	rack, computeNodes := modelGroups[2], slices.Concat(modelGroups[1:]...)
 	scenarios := map[string]func(*model){
 		"the head's daemon is stopped while a rack is off": func(m *model) {

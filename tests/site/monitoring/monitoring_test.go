@@ -44,7 +44,7 @@ func promtool(t *testing.T, stdin string, args ...string) {
 }
 
 func TestAlerts(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	promtool(t, "", "check", "rules", alerts)
 	promtool(t, "", "test", "rules", "alerts.yml")
 }
@@ -75,7 +75,7 @@ func queries(t *testing.T, cluster, exported string) map[string][]string {
 // TestPrometheusScrapesCrash crashes a node while Prometheus scrapes the lab. The metrics must show the crash, an alert
 // must become pending, and the dashboard's panels must have data.
 func TestPrometheusScrapesCrash(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	c := startCluster(t, cluster.Options{Nodes: 3, Interval: 20 * time.Millisecond})
 	n01, err := c.Node("n01")
 	must.Do(t, err)

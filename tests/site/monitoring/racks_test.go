@@ -14,7 +14,7 @@ import (
 // left gracefully must raise no alert, and the dashboard must not count it as missing. The targets have their own
 // cluster label, as they do at most sites.
 func TestRackWithoutPower(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	c := startCluster(t, cluster.Options{Groups: 3, PerGroup: 3, Interval: 50 * time.Millisecond})
 	p := newPrometheus(t, c)
 	p.start("site-a")

@@ -1,7 +1,6 @@
 package monitoring
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"slices"
@@ -16,12 +15,10 @@ import (
 	"rollcall/tests/must"
 )
 
-var realTime = flag.Bool("real-time", false, "let Prometheus servers scrape a day of routine work, which takes about 20 minutes")
-
 // TestRoutineWorkIsQuiet records a day of routine work with one rail and with two. No daemon may log a warning, and no
 // alert may fire in the replay.
 func TestRoutineWorkIsQuiet(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	for _, rails := range []int{1, 2} {
 		t.Run(fmt.Sprint(rails, " rails"), func(t *testing.T) {
 			s := startSite(t, cluster.Options{Rails: rails})
@@ -35,9 +32,7 @@ func TestRoutineWorkIsQuiet(t *testing.T) {
 // TestRoutineWorkIsQuietInRealTime does the same work on two rails, while one Prometheus server for each scrape
 // interval evaluates the rules. At the end the head node crashes, which must raise one alert.
 func TestRoutineWorkIsQuietInRealTime(t *testing.T) {
-	if !*realTime {
-		t.Skip("takes about 20 minutes; make test-alerts runs it")
-	}
+	must.Suite(t, "alerts")
 	s := startSite(t, cluster.Options{Rails: 2})
 	var servers []*prometheus
 	for i, interval := range scrapeIntervals {
@@ -159,7 +154,7 @@ func (s site) warnings() (lines []string) {
 
 // TestHeadRebootsWhileAllNodesAreOff announces a reboot of the head node when it is the only daemon that answers.
 func TestHeadRebootsWhileAllNodesAreOff(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	s := startSite(t, cluster.Options{})
 	r := record(t, s.Cluster)
 	off := s.Names()[1:]
@@ -178,7 +173,7 @@ func TestHeadRebootsWhileAllNodesAreOff(t *testing.T) {
 // TestAnnouncedOutageOfRailIsQuiet cuts the second rail of a node, of a rack and of all nodes, as announced. No daemon
 // may log a warning, and no alert may fire.
 func TestAnnouncedOutageOfRailIsQuiet(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	s := startSite(t, cluster.Options{Rails: 2})
 	r := record(t, s.Cluster)
 	before := s.warnings()
@@ -202,7 +197,7 @@ func TestAnnouncedOutageOfRailIsQuiet(t *testing.T) {
 
 // TestShutdownWhileNodeIsOff shuts the cluster down while power saving has switched a node off.
 func TestShutdownWhileNodeIsOff(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	s := startSite(t, cluster.Options{})
 	r := record(t, s.Cluster)
 	s.suspend(victim)
@@ -215,7 +210,7 @@ func TestShutdownWhileNodeIsOff(t *testing.T) {
 
 // TestAnnouncedOutageOfRailIsQuietWithoutProbes announces the loss of a rail, and later ends the announcement.
 func TestAnnouncedOutageOfRailIsQuietWithoutProbes(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	s := startSite(t, cluster.Options{Rails: 2, Extra: `probes = "off"`})
 	s.must(s.CutRail(1, netlab.Closed, victim))
 	s.awaitSample(`rollcall_rail_lost_members.* 1`)
@@ -229,7 +224,7 @@ func TestAnnouncedOutageOfRailIsQuietWithoutProbes(t *testing.T) {
 
 // TestAnnouncedStopOfRacksDaemonsIsQuiet leaves a rack in the view without a daemon that could report it.
 func TestAnnouncedStopOfRacksDaemonsIsQuiet(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	s := startSite(t, cluster.Options{})
 	r := record(t, s.Cluster)
 	s.run(head, "expect", "down", strings.Join(secondRack, ","), "--for", "1h", "--reason", "upgrade")

@@ -10,13 +10,13 @@ import (
 )
 
 func TestUnreportedNodes(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	promtool(t, "", "test", "rules", "unreported.yml")
 }
 
 // One node's long repair must not excuse the silence of its whole rack.
 func TestRackWithoutMetricsAlertsDuringRepairOfOneNode(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	s := startSite(t, cluster.Options{})
 	r := record(t, s.Cluster)
 	broken, others := secondRack[3], secondRack[:3]

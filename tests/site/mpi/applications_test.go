@@ -1,7 +1,6 @@
 package mpi
 
 import (
-	"flag"
 	"os"
 	"strings"
 	"testing"
@@ -9,8 +8,6 @@ import (
 	"rollcall/tests/lab/jobs"
 	"rollcall/tests/must"
 )
-
-var applications = flag.Bool("applications", false, "run GROMACS and LAMMPS")
 
 // prepareWater writes the input of GROMACS for a small box of water.
 const prepareWater = `gmx -quiet solvate -cs spc216 -box 4 2.2 2.2 -o water.gro &&
@@ -38,9 +35,7 @@ printf '%s\n' 'run 0 post no' 'print "$(step) $(etotal:%.8f)" file result' >>in.
 // node during the second run. GROMACS repeats its result bit for bit only with the same number of ranks, so it gets a
 // spare node. LAMMPS shrinks, and reads standard input.
 func TestApplicationsReachTheUndisturbedResult(t *testing.T) {
-	if !*applications {
-		t.Skip("requires GROMACS and LAMMPS; run: make test-applications")
-	}
+	must.Suite(t, "applications")
 	for _, c := range []struct{ name, prepare, limit, command, checkpoint, result string }{
 		{"GROMACS", prepareWater, "--max-nodes 3",
 			"gmx_mpi -quiet mdrun -deffnm md -cpi md.cpt -cpt 0.01 -reprod -dlb no -nstlist 10 -pin off", "md.cpt", "md.gro"},

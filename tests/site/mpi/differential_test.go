@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"rollcall/tests/must"
 )
 
 var (
@@ -144,6 +146,7 @@ func randomScenario(seed uint64) scenario {
 // TestWrappedJobFaresNoWorse runs job scripts with and without the wrapper through the same crash or outage, until they
 // end. A seed determines the scripts, the fault and its times, but not the timing of the processes.
 func TestWrappedJobFaresNoWorse(t *testing.T) {
+	must.Suite(t, "site", "slurm", "job-scripts")
 	for _, sc := range tableScenarios(*differential) {
 		t.Run("table/"+sc.String()+"/"+sc.groups[0][0].script.name, func(t *testing.T) { compareEndings(t, &sc) })
 	}

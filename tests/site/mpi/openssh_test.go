@@ -58,9 +58,7 @@ func (r *rig) useOpenSSH() {
 
 func startOpenSSHRig(t *testing.T, runtime jobs.Runtime) *rig {
 	t.Helper()
-	if *sshdPath == "" {
-		t.Skip("needs OpenSSH's server; run: make test-private")
-	}
+	must.Suite(t, "private")
 	r := startRig(t, runtime, shortGrace)
 	r.useOpenSSH()
 	return r

@@ -3,7 +3,6 @@ package mpi
 import (
 	"cmp"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -23,15 +22,6 @@ import (
 	"rollcall/tests/lab/labtest"
 	"rollcall/tests/must"
 )
-
-var privateLoad = flag.Bool("private-load", false, "run private clusters with 64 nodes, and 200 jobs under load")
-
-func needPrivateLoad(t *testing.T) {
-	t.Helper()
-	if !*privateLoad {
-		t.Skip("takes long and loads the host; run: make test-private")
-	}
-}
 
 // startDelay returns the time from the start of a script to that of its command. Both must have run date.
 func (r *rig) startDelay() time.Duration {
@@ -69,7 +59,7 @@ func cpuTime(pids []int) (total time.Duration) {
 // TestPrivateClusterSizes also reports the delay of the start and the CPU time at rest. Of two nodes, the wrapper's
 // must break the tie. 64 nodes form several groups, and the last crash hits the founder in one of them.
 func TestPrivateClusterSizes(t *testing.T) {
-	needPrivateLoad(t)
+	must.Suite(t, "private")
 	for _, size := range []struct {
 		nodes   int
 		victims []string
@@ -125,7 +115,7 @@ func newCgroup(t *testing.T, controller string, settings ...string) string {
 // TestPrivateClusterRecoversFromStarvation gives 64 daemons less CPU time than they need at rest, until they have had
 // no quorum for a while. Their retries and queues must then not keep them from recovering.
 func TestPrivateClusterRecoversFromStarvation(t *testing.T) {
-	needPrivateLoad(t)
+	must.Suite(t, "private")
 	const starvationTime, recoveryTimeMax = time.Minute, 30 * time.Second
 	cgroup := newCgroup(t, "cpu", "cpu.shares", "65536") // Other work on the host must not prolong the starvation.
 	setQuota := func(microseconds string) {
@@ -193,7 +183,7 @@ exec rollcall run --private --grace 1s --restart 1 --min-nodes 1 --hostfile host
 
 // TestPrivateClustersUnderLoad runs 200 jobs, five at a time on the same nodes. Their grace period is only a second.
 func TestPrivateClustersUnderLoad(t *testing.T) {
-	needPrivateLoad(t)
+	must.Suite(t, "private")
 	const jobsPerLoad, jobsAtOnce = 40, 5
 	for _, l := range loads {
 		t.Run(l.name, func(t *testing.T) {

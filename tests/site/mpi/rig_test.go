@@ -46,7 +46,7 @@ func startRig(t *testing.T, runtime jobs.Runtime, grace time.Duration) *rig {
 // names have a domain, and /proc hides the processes of other users.
 func launchSite(t testing.TB, runtime jobs.Runtime, o cluster.Options, grace time.Duration) *jobs.Site {
 	t.Helper()
-	must.NeedSite(t)
+	must.Suite(t, "site", "slurm")
 	o.Nodes, o.Interval = cmp.Or(o.Nodes, 4), cmp.Or(o.Interval, 50*time.Millisecond)
 	o.Domain, o.HidesProcesses = "cluster.example", true
 	o.Extra = fmt.Sprintf("prefer = \"n02\"\ngrace_period = %q", grace)

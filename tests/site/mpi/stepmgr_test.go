@@ -14,7 +14,7 @@ import (
 // hasSlurm reports whether the Slurm in the PATH is at least the given release, such as "24.05".
 func hasSlurm(t *testing.T, release string) bool {
 	t.Helper()
-	must.NeedSite(t)
+	must.Suite(t, "site", "slurm")
 	output, err := exec.Command("slurmd", "-V").Output() // Unlike srun, slurmd needs no configuration for that.
 	version := regexp.MustCompile(`[0-9]{2}\.[0-9]{2}`).Find(output)
 	if version == nil {
@@ -23,12 +23,10 @@ func hasSlurm(t *testing.T, release string) bool {
 	return string(version) >= release
 }
 
-// startStepManagers starts Slurm with a step manager for each job.
+// startStepManagers starts Slurm with a step manager for each job, which needs Slurm 24.05.
 func startStepManagers(t *testing.T) *slurm {
 	t.Helper()
-	if !hasSlurm(t, "24.05") {
-		t.Skip("requires Slurm 24.05 or later; run: make test-slurm")
-	}
+	must.Suite(t, "slurm")
 	return startSlurm(t, jobs.Runtime{Env: []string{"SLURM_MPI_TYPE=none"}}, "PrologFlags=contain", "SlurmctldParameters=enable_stepmgr")
 }
 

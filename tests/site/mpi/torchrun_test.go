@@ -10,12 +10,13 @@ import (
 	"rollcall/tests/must"
 )
 
-// pyTorch returns the runtime for PyTorch with Gloo, or skips the test if PyTorch is not installed.
+// pyTorch returns the runtime for PyTorch with Gloo, and puts the test into the suite that provides it.
 func pyTorch(t *testing.T) jobs.Runtime {
 	t.Helper()
+	must.Suite(t, "applications")
 	prefix := os.Getenv("ROLLCALL_PYTORCH")
 	if prefix == "" {
-		t.Skip("requires PyTorch; run: make test-applications")
+		t.Fatal("ROLLCALL_PYTORCH does not name an installation of PyTorch; run: make test-applications")
 	}
 	return jobs.Runtime{
 		Commands: map[string]string{"torchrun": filepath.Join(prefix, "bin/torchrun")},

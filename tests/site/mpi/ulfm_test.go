@@ -18,9 +18,10 @@ import (
 // no daemons, and the script runs below a wrapper that starts them.
 func startULFM(t *testing.T, isPrivate bool) (*rig, *jobs.Script) {
 	t.Helper()
+	must.Suite(t, "site", "slurm")
 	prefix := os.Getenv("ROLLCALL_OPENMPI5")
 	if prefix == "" {
-		t.Skip("requires Open MPI 5; install micromamba, and run: make test-site")
+		t.Skip("ROLLCALL_OPENMPI5 does not name an installation of Open MPI 5; run: make test-site")
 	}
 	lib := filepath.Join(prefix, "lib")
 	r := startRig(t, jobs.Runtime{

@@ -2,7 +2,6 @@ package packages
 
 import (
 	"debug/elf"
-	"flag"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,8 +11,6 @@ import (
 
 	"rollcall/tests/must"
 )
-
-var arm64 = flag.Bool("arm64", false, "cross-compile and check the arm64 packages")
 
 // onlyFile returns the absolute path of the one file in the tree that matches pattern.
 func onlyFile(t *testing.T, pattern string) string {
@@ -30,10 +27,7 @@ func onlyFile(t *testing.T, pattern string) string {
 // TestARM64Packages checks that both arm64 packages declare that architecture, contain commands for it, and list the
 // same files as the native packages.
 func TestARM64Packages(t *testing.T) {
-	must.NeedSite(t)
-	if !*arm64 {
-		t.Skip("cross-compiles every package: make test-arm64")
-	}
+	must.Suite(t, "arm64")
 	run(t, "make", "packages", "packages-arm64")
 	for _, format := range []struct{ suffix, architecture, query, unpack string }{
 		{"deb", "arm64", `dpkg-deb --field "$1" Architecture`, `dpkg-deb --extract "$1" "$2"`},

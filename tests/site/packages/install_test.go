@@ -58,7 +58,7 @@ func expectManual(t *testing.T, dir string) {
 
 // TestMakeInstall installs under a custom prefix and uninstalls again. The operator's files must remain.
 func TestMakeInstall(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	root := t.TempDir()
 	where := []string{"DESTDIR=" + root, "PREFIX=/opt/rollcall", "VERSION=old"}
 	own := filepath.Join(root, "/etc/rollcall/cluster.key")

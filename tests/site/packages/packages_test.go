@@ -58,7 +58,7 @@ rollcall run --private --nodes "$(uname -n)" -- sh -ec './app; python3 -c "impor
 // TestPackages follows the life cycle of the packages. Three hosts install the .deb and upgrade it while the cluster
 // runs, and one host purges it. That host then does the same with the .rpm.
 func TestPackages(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	packages := t.TempDir()
 	build(t, packages+"/old", "make", "packages", "VERSION=old")
 	build(t, packages+"/new", "make", "packages", "VERSION=new")
@@ -95,12 +95,14 @@ func TestPackages(t *testing.T) {
 	if out := first.run("systemctl show -P ActiveState -P NRestarts rollcall-vmd"); out != "active\n0\n" && out != "0\nactive\n" {
 		t.Errorf("unexpected state of rollcall-vmd: %q", out)
 	}
-	run(t, "go", "test", "-c", "-o", packages+"/vmd.test", "./cmd/internal/vm/vmd")
+	const vmd = "rollcall/cmd/internal/vm/vmd"
+	run(t, "go", "test", "-c", "-o", packages+"/vmd.test", vmd)
 	confined := first.run(
-		"ROLLCALL_SITE=1 nsenter --mount --target $(systemctl show -P MainPID rollcall-vmd) /mnt/vmd.test -test.v -test.run '^TestConfine$'")
+		"ROLLCALL_SUITE=guest nsenter --mount --target $(systemctl show -P MainPID rollcall-vmd) /mnt/vmd.test -test.v -test.run '^TestConfine$'")
 	if !strings.Contains(confined, "--- PASS: TestConfine") {
 		t.Errorf("VMs do not get their own systemd scopes:\n%s", confined)
 	}
+	must.RecordGuest(t, vmd, confined)
 	// The hook uses systemd-run to leave the service's sandbox, as the manual recommends.
 	first.run("install -d /etc/rollcall/hooks.d; mkfifo /run/hook-output")
 	first.writeFile("/etc/rollcall/hooks.d/10-report", "0755", "#!/bin/sh\n[ -z \"$ROLLCALL_REMOVED\" ] ||\n"+

@@ -67,7 +67,7 @@ func describe(t *testing.T, dir, fact string) string {
 
 // TestVersionOfEachKindOfTree checks that the Makefile's script and a plain go build find the same version.
 func TestVersionOfEachKindOfTree(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	r, copied := newVersionRepository(t), t.TempDir()
 	expect := func(kind, dir, want string) {
 		t.Helper()
@@ -94,7 +94,7 @@ func TestVersionOfEachKindOfTree(t *testing.T) {
 }
 
 func TestLaterPackagesAreUpgrades(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	r := newVersionRepository(t)
 	older := append([]string{}, releasedPackages...)
 	expectNewest := func() {
@@ -118,7 +118,7 @@ func TestLaterPackagesAreUpgrades(t *testing.T) {
 
 // TestBuildFromArchive builds the last commit without git, and checks the version in everything that it builds.
 func TestBuildFromArchive(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	if _, err := os.Stat(tree + "/.git"); err != nil {
 		t.Skip("requires a git checkout")
 	}

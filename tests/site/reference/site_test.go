@@ -42,9 +42,7 @@ var laterStages = []stage{
 
 // TestReferenceSite takes one site through its life.
 func TestReferenceSite(t *testing.T) {
-	if *newPackages == "" {
-		t.Skip("needs the packages and Debian 13: make test-reference-site")
-	}
+	must.Suite(t, "reference-site")
 	stages := chooseStages(t)
 	s := newSite(t, os.Getenv("ROLLCALL_VM"), fileIn(t, *oldPackages, "*.deb"), fileIn(t, *newPackages, "*.deb"))
 	for _, stage := range stages {

@@ -57,7 +57,7 @@ type options struct {
 
 func startRig(t *testing.T, o options) *rig {
 	t.Helper()
-	must.NeedSite(t)
+	must.Suite(t, "site", "slurm")
 	r := &rig{T: t, dir: t.TempDir(), slurmds: map[string]*service{}}
 	r.Cluster = labtest.Build(t, cluster.Options{
 		Nodes: o.nodes, Heads: o.heads, FoundWait: o.foundWait, Quarantine: o.quarantine,

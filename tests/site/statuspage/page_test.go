@@ -29,7 +29,7 @@ func legendColor(state any) string {
 
 // TestPageShowsCrash checks that the page shows a crash, and shows its reason when the node is selected.
 func TestPageShowsCrash(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	c := NewCluster("tofu", Racks(3, 16))
 	at, _ := serve(t, c.Handler(), "")
 	b := open(t, at, 1280, 800)
@@ -59,7 +59,7 @@ func TestPageShowsCrash(t *testing.T) {
 
 // TestPageShowsFindings checks that a degraded node is marked and still counts as present, until its finding clears.
 func TestPageShowsFindings(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	c := NewCluster("tofu", Racks(3, 16))
 	at, _ := serve(t, c.Handler(), "")
 	b := open(t, at, 1280, 800)
@@ -89,7 +89,7 @@ func TestPageShowsFindings(t *testing.T) {
 
 // TestNamesAreEscaped checks that names and reasons are shown as text and never interpreted as HTML.
 func TestNamesAreEscaped(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	const hostile = `<img src=x onerror="document.title='taken'">`
 	c := NewCluster(hostile, []Group{{Name: hostile, Nodes: []string{"cn1", "cn2" + hostile}}})
 	c.Set(view.Planned, hostile, "cn2"+hostile)
@@ -112,7 +112,7 @@ func TestNamesAreEscaped(t *testing.T) {
 // TestPageReportsStaleData checks the page's warnings when the serving node loses its lease, when its daemon stops, and
 // when the daemon is overloaded. The page must recover each time.
 func TestPageReportsStaleData(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	c := NewCluster("tofu", Racks(1, 3))
 	at, stop := serve(t, c.Handler(), "")
 	b := open(t, at, 1280, 800)
@@ -135,7 +135,7 @@ func TestPageReportsStaleData(t *testing.T) {
 // TestPageOnPhone checks that the grid gets most of a phone's screen, even if the legend shows every state. Tapping the
 // selected node must deselect it, because a phone has no Escape key.
 func TestPageOnPhone(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	c := NewCluster("tofu", Racks(8, 32))
 	for s := range view.States {
 		c.Set(s, "", fmt.Sprintf("cn%05d", 20*s+1))

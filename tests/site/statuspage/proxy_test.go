@@ -54,7 +54,7 @@ http { access_log off; server { listen %s; location /rollcall/ { proxy_pass http
 // TestPageBehindNginx checks that a crash appears promptly through a reverse proxy, and that the page reports a daemon
 // that is down while nginx is up.
 func TestPageBehindNginx(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site")
 	c := NewCluster("tofu", Racks(1, 8))
 	daemon, stop := serve(t, c.Handler(), "")
 	b := open(t, behindNginx(t, daemon), 1280, 800)

@@ -12,7 +12,7 @@ import (
 // BenchmarkWall shows the largest cluster on a wall-sized display. It measures the time to the first rendering, the
 // time from a crash to its display, and the page's memory use.
 func BenchmarkWall(b *testing.B) {
-	must.NeedSite(b)
+	must.Suite(b, "site")
 	c := NewCluster("tofu", Racks(248, 256))
 	at, _ := serve(b, c.Handler(), "")
 	var first, update, heap float64

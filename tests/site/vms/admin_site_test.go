@@ -142,7 +142,7 @@ func (s *site) prepareFiles() {
 
 // standInPrograms returns the value of Options.Programs that replaces QEMU with its stand-in.
 func standInPrograms(t *testing.T) string {
-	must.NeedSite(t)
+	must.Suite(t, "site", "vms-debian13")
 	must.Do(t, labtest.Compile())
 	dir, err := standInDir()
 	must.Do(t, err)

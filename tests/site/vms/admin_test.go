@@ -26,7 +26,7 @@ var (
 // may restart unless its host was away or a command named it. The site has one head node or three. A seed mostly waits,
 // so -parallel may exceed the CPUs.
 func TestRandomAdministrator(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site", "vms-debian13")
 	for seed := *adminSeed; seed < *adminSeed+*adminSeeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { administer(t, seed, false) })
 	}

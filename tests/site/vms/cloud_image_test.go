@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/must"
 )
 
 var debPackage = flag.String("deb", "", "the `package` that TestCloudImage installs in its guests")
@@ -28,9 +29,7 @@ type cloudGuest struct {
 // TestCloudImage follows the guide with the real cloud-init. The guest must follow a change of the network, and a
 // restored disk must not be set up again.
 func TestCloudImage(t *testing.T) {
-	if *debPackage == "" {
-		t.Skip("requires Rollcall's package; run: make test-cloud-image")
-	}
+	must.Suite(t, "cloud-image")
 	s := startSite(t, siteOptions{realQEMU: true, largeDisks: true})
 	build := exec.CommandContext(t.Context(), "testdata/cloud-image.sh", *debPackage, s.images+"/debian.qcow2")
 	if out, err := build.CombinedOutput(); err != nil {

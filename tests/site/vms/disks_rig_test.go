@@ -168,9 +168,3 @@ func (s *site) sshKeyFile() string {
 	s.must(os.WriteFile(path, []byte(sshKey+"\n"), 0o644))
 	return path
 }
-
-func needPrevious(t *testing.T) {
-	if *previous == "" {
-		t.Skip("requires an older release; run: make test-vms-debian13")
-	}
-}

@@ -8,6 +8,7 @@ import (
 
 	"rollcall/tests/lab/cluster"
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
@@ -143,7 +144,7 @@ func TestOtherHostsFindTheKeptImage(t *testing.T) {
 // TestUpgradeKeepsTheImagesOfRunningGuests replaces the image of a guest that the previous release has started. The
 // guest then migrates and restarts, and finally runs under the previous release again.
 func TestUpgradeKeepsTheImagesOfRunningGuests(t *testing.T) {
-	needPrevious(t)
+	must.Suite(t, "vms-debian13")
 	l := startSharedImageLab(t, func(n *cluster.Node) { n.SetBinary(*previous + "/rollcalld") })
 	install := func(daemon string) {
 		for _, n := range l.lab.Nodes()[1:] {

@@ -21,7 +21,7 @@ func hasViewOf(machines int) func(*publish.VirtualCluster) bool {
 
 // TestTrialBoot checks the trial boot with which rollcall-vmd tests whether KVM works.
 func TestTrialBoot(t *testing.T) {
-	must.NeedSite(t)
+	must.Suite(t, "site", "vms-debian13")
 	dir, image := t.TempDir(), kernel(t).Image()
 	must.Do(t, errors.Join(os.Chmod(dir, 0o711), os.Chmod(filepath.Dir(dir), 0o711)))
 	const user = 0x70000000

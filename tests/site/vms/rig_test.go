@@ -90,7 +90,7 @@ func startLabWithoutImages(t *testing.T, o cluster.Options) *host {
 // buildLab creates a lab without starting it, and returns its first node. No VM may survive the lab.
 func buildLab(t *testing.T, o cluster.Options) *host {
 	t.Helper()
-	must.NeedSite(t)
+	must.Suite(t, "site", "vms-debian13")
 	// With the lab's default interval, a stall of this host for 50 ms could remove a node, and so restart its VMs.
 	o.Interval = cmp.Or(o.Interval, 100*time.Millisecond)
 	lab, err := cluster.Build(labtest.Prepare(t, o))

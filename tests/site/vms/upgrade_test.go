@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
@@ -16,7 +17,7 @@ var previous = flag.String("previous", "", "the `directory` with the commands of
 // TestUpgradeMakesDefaultsSafe lets the older release create running, stopped and retained disks with its defaults, and
 // upgrades one node after another. No guest may restart, and all disks must be safe without any command.
 func TestUpgradeMakesDefaultsSafe(t *testing.T) {
-	needPrevious(t)
+	must.Suite(t, "vms-debian13")
 	for name, shared := range map[string]bool{"local": false, "shared": true} {
 		t.Run(name, func(t *testing.T) {
 			s := startSite(t, siteOptions{
@@ -69,7 +70,7 @@ func (s *site) expiringDisks() (names []string) {
 
 // TestUpgradeKeepsDisks rolls a site from an older release to this one, back, and forward again.
 func TestUpgradeKeepsDisks(t *testing.T) {
-	needPrevious(t)
+	must.Suite(t, "vms-debian13")
 	for name, shared := range map[string]bool{"local": false, "shared": true} {
 		t.Run(name, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, 0))
@@ -95,7 +96,7 @@ func TestUpgradeKeepsDisks(t *testing.T) {
 
 // TestOlderRootCreatesNoVMWithoutItsSSHKey sends commands through an upgraded host to a root that knows no SSH keys.
 func TestOlderRootCreatesNoVMWithoutItsSSHKey(t *testing.T) {
-	needPrevious(t)
+	must.Suite(t, "vms-debian13")
 	s := startSite(t, siteOptions{firstCommands: *previous})
 	s.install(labtest.Dir(), s.hosts...)
 	create := []string{"--socket", s.hosts[0].Socket(), "vc", "create", "db", "--image", "a.img", "--memory", "32M"}

@@ -7,13 +7,14 @@ import (
 	"testing"
 
 	"rollcall/tests/lab/labtest"
+	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
 
 // These tests need release 0.6, which creates disks without labels.
 
 func TestRelease06RestoreSurvivesUpgrade(t *testing.T) {
-	needPrevious(t)
+	must.Suite(t, "vms-debian13")
 	s := startWithDB1(t, siteOptions{})
 	data := s.running("db1")
 	home, _ := s.homeAndOther()
@@ -34,7 +35,7 @@ func TestRelease06RestoreSurvivesUpgrade(t *testing.T) {
 }
 
 func TestRelease06IgnoresRetainedSharedDisks(t *testing.T) {
-	needPrevious(t)
+	must.Suite(t, "vms-debian13")
 	s := startWithDB1(t, siteOptions{shared: true})
 	data := s.running("db1")
 	s.must(s.lab.Kill(s.lab.Names()...))
@@ -55,7 +56,7 @@ func TestRelease06IgnoresRetainedSharedDisks(t *testing.T) {
 }
 
 func TestRelease06LossShowsAfterUpgrade(t *testing.T) {
-	needPrevious(t)
+	must.Suite(t, "vms-debian13")
 	s := startWithDB1(t, siteOptions{})
 	_, other := s.homeAndOther()
 	s.install(*previous, other)
@@ -68,7 +69,7 @@ func TestRelease06LossShowsAfterUpgrade(t *testing.T) {
 }
 
 func TestRelease06DiskInheritsNoLabel(t *testing.T) {
-	needPrevious(t)
+	must.Suite(t, "vms-debian13")
 	s := startWithDB1(t, siteOptions{})
 	s.install(*previous, s.lab.Nodes()...)
 	s.apply("name = \"db\"\nimage = \"b.img\"\n")
@@ -87,7 +88,7 @@ func TestRelease06DiskInheritsNoLabel(t *testing.T) {
 // TestRelease06RestoreOfStoppedVMWaits stops the VM before its host is upgraded, so the cluster never learns that
 // the VM has run with the restored disk (V5).
 func TestRelease06RestoreOfStoppedVMWaits(t *testing.T) {
-	needPrevious(t)
+	must.Suite(t, "vms-debian13")
 	s := startWithDB1(t, siteOptions{})
 	data := s.running("db1")
 	home, _ := s.homeAndOther()
@@ -111,7 +112,7 @@ func TestRelease06RestoreOfStoppedVMWaits(t *testing.T) {
 // TestRelease06DiskSurvivesUpgradeWithReboot lets a VM fail over to a host of an older release, which gives it a disk
 // without a label. After that host's upgrade with a reboot, the VM must wait, and then continue with that disk.
 func TestRelease06DiskSurvivesUpgradeWithReboot(t *testing.T) {
-	needPrevious(t)
+	must.Suite(t, "vms-debian13")
 	s := startSite(t, siteOptions{expires: true})
 	s.do("create", func() { s.create("db", 1) })
 	at := slices.Index(s.names, s.describe()["db1"].Host)

@@ -2,7 +2,6 @@ package host
 
 import (
 	"cmp"
-	"flag"
 	"math"
 	"os"
 	"os/exec"
@@ -19,8 +18,6 @@ import (
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
-
-var inGuest = flag.Bool("in-guest", false, "confirm that this host is a guest that may freeze")
 
 const (
 	interval = 100 * time.Millisecond
@@ -54,9 +51,7 @@ type rig struct {
 // daemon is given, it runs instead of rollcalld.
 func start(t testing.TB, nodes int, attach, extra string, daemon ...string) *rig {
 	t.Helper()
-	if !*inGuest {
-		t.Skip("needs the guest that make test-vm boots")
-	}
+	must.Suite(t, "guest")
 	must.Do(t, testbridge.RoundRobin(ownPriority).ApplyToProcess())
 	c, err := cluster.Build(cluster.Options{
 		Lab: "host", Nodes: nodes, Interval: interval, Attach: attach, AgentGrace: 4 * time.Second, NoQuarantine: true, Extra: extra,

@@ -52,18 +52,16 @@ func (r *rig) awaitIPoIBRail(t *testing.T, l *leases) {
 
 // The guest starts daemons slowly, so a node may be removed and rejoin. The cluster must keep its instance.
 func TestUpgrade(t *testing.T) {
-	if *previous == "" {
-		t.Skip("requires release 0.3; run: make test-fabrics")
-	}
 	r := start(t, Options{Daemon: *previous})
 	first := r.settled(t)
 	for _, n := range r.Nodes() {
-		if s := r.status(t, n.Name); s.Plane != "socket" {
-			t.Fatalf("%s starts on the %s plane", n.Name, s.Plane)
-		}
+		before := r.status(t, n.Name).Version
 		n.SetBinary("/bin/rollcalld")
 		must.Do(t, r.Restart(n.Name))
 		must.Do(t, r.WaitForAPI(labtest.Within(t, timeout), n.Name))
+		if r.status(t, n.Name).Version == before {
+			t.Fatalf("%s still runs the version %s", n.Name, before)
+		}
 		time.Sleep(outage)
 		if now := r.settled(t); now.Instance != first.Instance {
 			t.Errorf("after the upgrade of %s, the instance is %d", n.Name, now.Instance)

@@ -23,7 +23,7 @@ var (
 	mode     = flag.String("mode", "datagram", "IPoIB mode: datagram or connected")
 	ipv6     = flag.Bool("ipv6", false, "send frames over IPv6")
 	bond     = flag.Bool("bond", false, "give each node a bond of two IPoIB devices")
-	previous = flag.String("previous", "", "rollcalld of release 0.3, from which TestUpgrade starts")
+	previous = flag.String("previous", "", "rollcalld of the previous release, from which TestUpgrade starts")
 )
 
 const (
@@ -43,9 +43,7 @@ type rig struct {
 // start starts a cluster with the options from the command line, and waits until all nodes are alive.
 func start(t *testing.T, o Options) *rig {
 	t.Helper()
-	if !InGuest() {
-		t.Skip("needs the guest that make test-vm boots")
-	}
+	must.Suite(t, "guest")
 	o.Mode, o.IPv6, o.Bond = *mode, *ipv6, *bond
 	c, err := Build(o)
 	must.Do(t, err)

@@ -1,16 +1,17 @@
 package machine
 
 import (
+	"cmp"
 	"os"
 	"strings"
 	"testing"
+
+	"rollcall/tests/must"
 )
 
 func TestFetch(t *testing.T) {
-	cache := os.Getenv("ROLLCALL_VM")
-	if cache == "" {
-		t.Skip("needs VMs: make test-vm")
-	}
+	must.Suite(t, "vm")
+	cache := cmp.Or(os.Getenv("ROLLCALL_VM"), t.TempDir())
 	for series := range packages {
 		k, err := Fetch(t.Context(), cache, series)
 		if err != nil {

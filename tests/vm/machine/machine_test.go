@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -13,10 +14,8 @@ import (
 )
 
 func TestMachine(t *testing.T) {
-	cache := os.Getenv("ROLLCALL_VM")
-	if cache == "" {
-		t.Skip("needs VMs: make test-vm")
-	}
+	must.Suite(t, "vm")
+	cache := cmp.Or(os.Getenv("ROLLCALL_VM"), t.TempDir())
 	kernel, err := Fetch(t.Context(), cache, "6.1")
 	must.Do(t, err)
 	dir := t.TempDir()

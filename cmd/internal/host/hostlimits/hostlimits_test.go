@@ -75,7 +75,7 @@ func TestPackagedLimitsSufficeForLargestCluster(t *testing.T) {
 func TestReadAgreesWithProc(t *testing.T) {
 	want := sysctl(neighborsIPv4)
 	if want == 0 {
-		t.Skip("/proc shows the neighbor table's limit only in the initial network namespace")
+		must.SkipForHost(t, "/proc shows the neighbor table's limit only in the initial network namespace")
 	}
 	l := Read(&config.Config{Addresses: []netip.Addr{netip.MustParseAddr("127.0.0.1")}})
 	if l.NeighborsIPv4 != want || l.NeighborsIPv6 != 0 || l.OpenFiles == 0 || l.AcceptBacklog == 0 {
@@ -92,7 +92,7 @@ func TestGlobalRemediesNameTheLimit(t *testing.T) {
 	c.Addresses = []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.IPv6Loopback()}
 	own := Read(c)
 	if sysctl(neighborsIPv4) == 0 || sysctl(neighborsIPv6) == 0 {
-		t.Skip("/proc shows these limits only in the initial network namespace, with IPv6")
+		must.SkipForHost(t, "/proc shows these limits only in the initial network namespace, with IPv6")
 	}
 	var got []string
 	for _, s := range (Limits{NeighborsIPv4: 1, NeighborsIPv6: 1, InputBacklog: 1}).Check(c) {

@@ -56,7 +56,7 @@ func TestRestoreUndoesRaise(t *testing.T) {
 	must.NeedRoot(t, "needs root to raise priorities")
 	before, err := policies()
 	if err != nil {
-		t.Skip("this host hides its kernel threads: ", err)
+		must.SkipForHost(t, "this host hides its kernel threads: %v", err)
 	}
 	record := filepath.Join(t.TempDir(), "run", "ksoftirqd.json")
 	t.Cleanup(func() { Restore(record) })

@@ -91,7 +91,7 @@ func TestCrashWithoutQuorumCostsNoMoreThanWithoutOwnCluster(t *testing.T) {
 }
 
 func TestSeedsThatOnceFailedRunOneCopy(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	play(t, 11505, Launcher, injectRandomFaults)
 	play(t, 3055, Launcher, injectFindingsAndFaults, withAvoidance, withScheduler)
 	for _, seed := range []uint64{1088, 1281, 2558, 4570, 9393, 16320, 17053, 20200, 21017, 21189, 24913, 26100, 29527, 30729, 32887, 33427} {

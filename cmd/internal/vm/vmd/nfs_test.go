@@ -1,7 +1,6 @@
 package vmd
 
 import (
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -18,14 +17,11 @@ import (
 	"rollcall/view/publish"
 )
 
-var inNFSGuest = flag.Bool("nfs-guest", false, "run TestOnNFS, which reconfigures the kernel's NFS server; only for the guest of tests/vm")
-
 // TestOnNFS runs two hosts on the kernel's NFS 4.2 server and client, with the default mount options. Each wait is
-// shorter than the 30 s for which a client caches the absence of a file.
+// shorter than the 30 s for which a client caches the absence of a file. The test reconfigures the kernel's NFS
+// server, so TestNFS in tests/vm runs it in a VM.
 func TestOnNFS(t *testing.T) {
-	if !*inNFSGuest {
-		t.Skip("needs a guest with an NFS server: make test-vm")
-	}
+	must.Suite(t, "guest")
 	startNFSServer(t)
 	mount1, _ := mountNFS(t, "n1")
 	mount2, link2 := mountNFS(t, "n2")

@@ -15,9 +15,7 @@ import (
 // TestConfine checks that a restarted VM gets a new scope even if its previous scope still exists. tests/site/packages
 // runs this test on a host with systemd.
 func TestConfine(t *testing.T) {
-	if os.Getenv("ROLLCALL_SITE") != "1" {
-		t.Skip("needs a host with systemd: make test-site")
-	}
+	must.Suite(t, "guest")
 	c := &publish.HostedCluster{VirtualSpec: publish.VirtualSpec{CPUs: 2, Memory: 1 << 30}}
 	for range 2 {
 		process := exec.CommandContext(t.Context(), "sleep", "60")

@@ -21,7 +21,8 @@ func TestInconclusive(t *testing.T) {
 	t.Run("inner", func(t *testing.T) {
 		t.Cleanup(func() { t.Log("a later message") })
 		t.Attr("retried", "a stall")
-		t.Skip("inconclusive: all attempts stalled")
+		t.Attr("inconclusive", "all attempts stalled")
+		t.Skip("a message")
 	})
 }
 

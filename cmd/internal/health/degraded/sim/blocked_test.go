@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/health/degraded"
+	"rollcall/tests/must"
 	"rollcall/view"
 )
 
@@ -162,9 +163,7 @@ func TestUnprobedRootKeepsOnlyFailedChecks(t *testing.T) {
 }
 
 func TestRootWithoutTCPIsNamedInLargeCluster(t *testing.T) {
-	if !*long {
-		t.Skip("takes minutes: make sim-degraded")
-	}
+	must.Suite(t, "sim-degraded")
 	w := newWorld(shape{64, 32, 1}, 1)
 	root := w.nodes[0]
 	root.firewalled, root.muted = true, true

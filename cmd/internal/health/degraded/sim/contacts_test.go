@@ -34,7 +34,7 @@ func (w *world) contactLimit() int {
 }
 
 func TestColdStartCausesNoStormOfBroadcasts(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	shapes := []shape{{8, 250, 1}}
 	if *long {
 		shapes = append(shapes, shape{40, 250, 1})
@@ -59,7 +59,7 @@ func TestScreensReachAllPeersAfterColdStart(t *testing.T) {
 
 // Trials need controls that the screens may not have reached yet.
 func TestFaultsAreNamedDuringColdStart(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	for want, f := range map[string]fault{"node n2 loss": drop(0.05, atLink(2)), "fabric loss": drop(0.05, everywhere)} {
 		w := buildWorld(shape{4, 250, 1}, 1)
 		w.faults = []fault{f}
@@ -74,7 +74,7 @@ func TestFaultsAreNamedDuringColdStart(t *testing.T) {
 
 // Linux forgets a neighbor after a minute, and the leader's next datagram to that member would cost a broadcast.
 func TestLeaderPingsEveryMemberWithinAMinute(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	for _, size := range []int{64, 128, 256} {
 		w := newWorld(shape{2, size, 1}, 1)
 		w.noise = 0

@@ -189,7 +189,7 @@ func (s *scenario) play(in shape, seed uint64) (o outcome) {
 // TestFaultsAreNamed checks that each fault is blamed on the right part in time, stays named, and clears. Pings sample
 // random loss, so a run can be late by chance. At most one run in 20 may be late.
 func TestFaultsAreNamed(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	for _, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()

@@ -192,7 +192,7 @@ func withHeads(t *testing.T, seeds uint64, test func(t *testing.T, w *world)) {
 
 // TestWorkOnHeadsCausesNoFinding mixes the work on head nodes with the other disturbances.
 func TestWorkOnHeadsCausesNoFinding(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	withHeads(t, 2, func(t *testing.T, w *world) {
 		for range 20 {
 			from := [][]disturbance{headSteps, disturbances}[w.random.IntN(2)]
@@ -205,7 +205,7 @@ func TestWorkOnHeadsCausesNoFinding(t *testing.T) {
 
 // TestFindingsReturnAfterWorkOnHeads keeps a fault in a rack through all steps, and repairs it during a last one.
 func TestFindingsReturnAfterWorkOnHeads(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	withHeads(t, 3, func(t *testing.T, w *world) {
 		n := w.nodes[w.size+w.random.IntN(len(w.nodes)-w.size)]
 		var want string
@@ -235,7 +235,7 @@ func TestFindingsReturnAfterWorkOnHeads(t *testing.T) {
 
 // TestRandomTCPFaultsWithHeads is like TestRandomTCPFaults, but the second event is a step on the head nodes.
 func TestRandomTCPFaultsWithHeads(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	for seed := range *tcpSeeds / 4 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			heads := 1 + int(seed%3)

@@ -90,7 +90,7 @@ const pauseMin = 2200 * time.Millisecond
 // TestDisturbancesCauseNoFinding runs disturbances one after another, on a network with up to 0.05% of background loss
 // in each direction. The long run covers more than 10,000 node-hours.
 func TestDisturbancesCauseNoFinding(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	type run struct {
 		shape
 		seeds  uint64

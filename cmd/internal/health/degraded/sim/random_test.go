@@ -36,7 +36,7 @@ type randomRun struct {
 
 // TestRandomTCPFaults begins one or two faults and repairs them in any order. The first is always a fault of TCP.
 func TestRandomTCPFaults(t *testing.T) {
-	must.NeedTime(t)
+	must.Suite(t, "long")
 	shapes := []shape{{1, 2, 1}, {1, 3, 1}, {1, 4, 2}, {1, 12, 1}, {4, 1, 1}, {2, 2, 1}, {3, 2, 1}, {2, 3, 1}, {3, 4, 1}, {2, 10, 1}}
 	for seed := range *tcpSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
