@@ -155,7 +155,7 @@ mechanisms  = -count=1 $(call tests-of,mechanisms)
 stress      = -count=1 $(call tests-of,stress)
 long        = -p 1 -timeout 1h $(call tests-of,long)
 # These layers repeat tests of the layers above.
-quick           = -p 4 ./tests/tidy ./control/... ./view/... ./cmd/internal/daemon/api ./cmd/internal/health/degraded
+quick           = -p 4 ./tests/tidy ./control/... ./view/... ./cmd/internal/daemon/api ./cmd/internal/daemon/apiserver ./cmd/internal/health/degraded
 race-unit       = -race -count=1 $(unit)
 race-planes     = -race -count=1 $(data-planes)
 race-end-to-end = -timeout 1h $(end-to-end)

@@ -13,16 +13,22 @@
 // other failure. As a systemd service, the daemon does not exit if it cannot start, but waits until the problem is
 // fixed.
 //
-// The implementation is in package rollcall/cmd/internal/daemon.
+// The implementation is in package rollcall/cmd/internal/daemon. This package only chooses the parts that run in it.
 package main
 
 import (
 	"runtime"
 
 	"rollcall/cmd/internal/daemon"
+	"rollcall/cmd/internal/health/diagnosis"
+	"rollcall/cmd/internal/health/hostcheck"
+	"rollcall/cmd/internal/vm/hosting"
 )
 
 // Locking during initialization keeps main on the main thread, as daemon.Main requires.
 func init() { runtime.LockOSThread() }
 
-func main() { daemon.Main() }
+func main() {
+	hostcheck.BecomeWorker()
+	daemon.Main(hosting.Part{}, diagnosis.Part{})
+}

@@ -5,8 +5,11 @@ package testbridge
 import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/config/key"
+	"rollcall/cmd/internal/daemon/apiserver"
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/daemon/statuspage"
+	"rollcall/cmd/internal/daemon/unixsock"
+	"rollcall/cmd/internal/daemon/wakeup"
 	"rollcall/cmd/internal/health/degraded"
 	"rollcall/cmd/internal/health/prober"
 	"rollcall/cmd/internal/host/disk"
@@ -19,6 +22,9 @@ import (
 
 // The types that tests use.
 type (
+	APIServer     = apiserver.Server
+	APISource     = apiserver.Source
+	Signal        = wakeup.Signal
 	Config        = config.Config
 	KeyRing       = key.Ring
 	Ping          = prober.Ping
@@ -57,8 +63,9 @@ var (
 // GroupNodesMaxAt limits the intervals that the benchmark tries.
 var GroupNodesMaxAt = config.GroupNodesMaxAt
 
-// The functions that let a test act as a daemon on the network.
+// The functions that let a test act as a daemon.
 var (
+	ListenUnix        = unixsock.Listen
 	ListenRPC         = rpc.Listen
 	NewProber         = prober.New
 	NewRPCIdentity    = rpc.NewIdentity

@@ -5,7 +5,7 @@
 //   - The protocol packages are deterministic and have no side effects (purity.go).
 //   - The protocol does not grow (protocol_size.go).
 //   - Each field that is encoded in JSON has an explicit name (field_names.go).
-//   - The public packages stay compatible with all releases (released.go, flatten.go).
+//   - The two supported packages stay compatible with the previous release (released.go).
 //   - C enums match their Go counterparts, C files have a license line, and BPF map names fit the kernel's limit
 //     (bpf.go).
 //   - The links and test names in the manual exist (links.go, names_of_tests.go).

@@ -31,7 +31,7 @@ var partDirs = map[string][]string{
 
 // assemblers lists the files and directories that put the parts together, and may therefore import all of them.
 var assemblers = []string{
-	"cmd/internal/daemon/parts.go", "cmd/internal/cli", "cmd/rollcall", "cmd/testbridge", "tests",
+	"cmd/rollcalld/main.go", "cmd/internal/cli", "cmd/rollcall", "cmd/testbridge", "tests",
 }
 
 // partOf returns the part to which a file or directory belongs.

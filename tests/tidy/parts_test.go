@@ -9,7 +9,7 @@ func TestImportsBetweenPartsPointOneWay(t *testing.T) {
 	}{
 		{"vm/hosting/a.go", "vm/image", true},
 		{"host/cpuset/a.go", "host/schedule", true},
-		{"daemon/parts.go", "vm/hosting", true},
+		{"daemon/parts.go", "vm/hosting", false},
 		{"daemon/loop.go", "vm/hosting", false},
 		{"daemon/api/a.go", "health/diagnosis", false},
 		{"daemon/window/a.go", "health/degraded", false},
@@ -26,7 +26,7 @@ func TestImportsBetweenPartsPointOneWay(t *testing.T) {
 
 func TestDaemonsCannotLinkOtherPartsThroughTheCLI(t *testing.T) {
 	for name, allowed := range map[string]bool{"rollcall": true, "rollcalld": false, "rollcall-vmd": false} {
-		why := importViolation(&File{Path: "cmd/" + name + "/main.go"}, Module+"/cmd/internal/cli")
+		why := importViolation(&File{Path: "cmd/" + name + "/a.go"}, Module+"/cmd/internal/cli")
 		if (why == "") != allowed {
 			t.Errorf("%s imports the CLI: got %q, want allowed = %v", name, why, allowed)
 		}

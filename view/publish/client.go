@@ -26,6 +26,11 @@ var (
 	ErrTimeout     = errors.New("timeout") // The context's deadline passed.
 )
 
+// ErrorDocument is the body of every error response.
+type ErrorDocument struct {
+	Error string `json:"error"`
+}
+
 // APIError is an error response from the daemon.
 type APIError struct {
 	// Status is the HTTP status code, for example 400 (bad request), 403 (not permitted), 404 (not found) or 409 (not

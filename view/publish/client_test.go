@@ -1,8 +1,6 @@
 package publish
 
 import (
-	"context"
-	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -16,104 +14,6 @@ import (
 	"rollcall/tests/must"
 	"rollcall/view"
 )
-
-// TestPatientClientSurvivesRestarts checks that restarts end neither Watch nor Follow, and that each event arrives
-// once.
-func TestPatientClientSurvivesRestarts(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "rollcall.sock")
-	f := &fakeSource{}
-	f.install(1)
-	stop := serve(t, f, path)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	views, events := make(chan uint64), make(chan uint64)
-	c := NewClient(path).Patient(time.Minute)
-	go func() {
-		defer close(views)
-		for d, err := range c.Watch(ctx) {
-			if err != nil {
-				return
-			}
-			views <- d.Epoch
-		}
-	}()
-	go func() {
-		defer close(events)
-		for e, err := range c.Follow(ctx, 0) {
-			if err != nil {
-				return
-			}
-			events <- e.Number
-		}
-	}()
-	for epoch := uint64(1); epoch < 4; epoch++ {
-		if view, event := <-views, <-events; view != epoch || event != epoch {
-			t.Fatalf("view %d and event %d, want %d", view, event, epoch)
-		}
-		stop()
-		f.install(epoch + 1)
-		stop = serve(t, f, path)
-	}
-	<-views
-	<-events
-	stop()
-}
-
-// TestPatientClientGivesUp checks that Watch fails promptly if no daemon ever responded, and after the timeout if the
-// daemon does not return.
-func TestPatientClientGivesUp(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "rollcall.sock")
-	listen := func(c *Client, heard func()) (last error) {
-		for _, last = range c.Watch(t.Context()) {
-			if last == nil {
-				heard()
-			}
-		}
-		return last
-	}
-	if err := listen(NewClient(path).Patient(time.Hour), nil); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("without a daemon: %v", err)
-	}
-	for _, reconnectTimeout := range []time.Duration{0, 200 * time.Millisecond} {
-		stop := serve(t, &fakeSource{doc: sample(1)}, path)
-		if err := listen(NewClient(path).Patient(reconnectTimeout), stop); !errors.Is(err, ErrUnreachable) {
-			t.Errorf("with timeout %v: %v", reconnectTimeout, err)
-		}
-	}
-}
-
-// TestWatchInvalidatesViewWithoutDaemon checks that Watch marks the last view as invalid while the daemon is down.
-func TestWatchInvalidatesViewWithoutDaemon(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "rollcall.sock")
-	stop := serve(t, &fakeSource{doc: sample(7)}, path)
-	var reported []bool
-	for d, err := range NewClient(path).Patient(time.Minute).Watch(t.Context()) {
-		if err != nil || d.Epoch != 7 {
-			t.Fatal(d, err)
-		}
-		if reported = append(reported, d.Valid); !d.Valid {
-			break
-		}
-		stop()
-	}
-	if len(reported) != 2 {
-		t.Errorf("got validity %v, want [true false]", reported)
-	}
-}
-
-// TestPatientClientWaitsForStartingDaemon checks that the new daemon answers a request that was made during a restart.
-func TestPatientClientWaitsForStartingDaemon(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "rollcall.sock")
-	stop := make(chan func(), 1)
-	time.AfterFunc(2*reconnectInterval, func() { stop <- serve(t, &fakeSource{doc: sample(7)}, path) })
-	if _, err := NewClient(path).View(t.Context()); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("default client: %v", err)
-	}
-	if d, err := NewClient(path).Patient(time.Hour).View(t.Context()); err != nil || d.Epoch != 7 {
-		t.Errorf("client from Patient: %v, %v", d, err)
-	}
-	(<-stop)()
-}
 
 // TestPatientClientRetriesAfterHangUp checks that a request is repeated if the daemon exits before it responds.
 func TestPatientClientRetriesAfterHangUp(t *testing.T) {

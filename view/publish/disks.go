@@ -2,8 +2,6 @@ package publish
 
 import (
 	"context"
-	"net/http"
-	"net/url"
 	"time"
 )
 
@@ -67,87 +65,12 @@ type DiskRequest struct {
 	ToID uint64 `json:"to_id,omitempty"` // the ID of To, which the daemon fills in for rollcall-vmd
 }
 
-// DiskManager is implemented by a Source that manages retained disks.
-type DiskManager interface {
-	// RetainedDisks lists the retained disks.
-	RetainedDisks(ctx context.Context) (DisksDocument, error)
-	// ChangeDisk restores or deletes a retained disk.
-	ChangeDisk(ctx context.Context, r DiskRequest) error
-}
-
-// The routes for retained disks.
-const (
-	disksRoute       = "virtual-disks"
-	diskRequestRoute = "virtual-disk"
-)
-
-// HandleDisks adds the routes for retained disks to mux. They check no permissions, so only root must be able to reach
-// mux. rollcall-vmd serves them to the daemon of its host.
-func HandleDisks(mux *http.ServeMux, m DiskManager) {
-	mux.HandleFunc("GET /v1/"+disksRoute, func(w http.ResponseWriter, r *http.Request) { listDisks(m, w, r) })
-	mux.HandleFunc("POST /v1/"+diskRequestRoute, func(w http.ResponseWriter, r *http.Request) { changeDisk(m, w, r) })
-}
-
-func (s *Server) diskManager(w http.ResponseWriter) (DiskManager, bool) {
-	m, ok := s.Source.(DiskManager)
-	if !ok {
-		writeError(w, http.StatusNotFound, "this daemon does not manage retained disks")
-	}
-	return m, ok
-}
-
-func (s *Server) disks(w http.ResponseWriter, r *http.Request, _ url.Values) {
-	if m, ok := s.diskManager(w); ok {
-		listDisks(m, w, r)
-	}
-}
-
-func (s *Server) diskRequest(w http.ResponseWriter, r *http.Request, _ url.Values) {
-	if err := s.authorizeCommand(peerOf(r.Context())); err != nil {
-		writeError(w, http.StatusForbidden, "retained disks: %v", err)
-		return
-	}
-	if m, ok := s.diskManager(w); ok {
-		changeDisk(m, w, r)
-	}
-}
-
-func listDisks(m DiskManager, w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
-	defer cancel()
-	d, err := m.RetainedDisks(ctx)
-	if err != nil {
-		writeError(w, http.StatusConflict, "%v", err)
-		return
-	}
-	writeJSON(w, http.StatusOK, d)
-}
-
-func changeDisk(m DiskManager, w http.ResponseWriter, r *http.Request) {
-	request, err := decodeStrict[DiskRequest](http.MaxBytesReader(w, r.Body, virtualOrderMax))
-	if err != nil {
-		writeError(w, http.StatusBadRequest, "retained disks: %v", err)
-		return
-	}
-	if request.Kind != DiskRestore && request.Kind != DiskDelete {
-		writeError(w, http.StatusBadRequest, "retained disks: unknown kind %.80q: use %s or %s", request.Kind, DiskRestore, DiskDelete)
-		return
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
-	defer cancel()
-	if err := m.ChangeDisk(ctx, *request); err != nil {
-		writeError(w, http.StatusConflict, "%v", err)
-		return
-	}
-	writeJSON(w, http.StatusAccepted, map[string]string{"order": request.Kind})
-}
-
 // RetainedDisks lists the retained disks of all hosts.
 func (c *Client) RetainedDisks(ctx context.Context) (*DisksDocument, error) {
-	return get[DisksDocument](ctx, c, disksRoute)
+	return get[DisksDocument](ctx, c, "virtual-disks")
 }
 
 // ChangeDisk restores or deletes a retained disk. It needs the same permission as Do.
 func (c *Client) ChangeDisk(ctx context.Context, r DiskRequest) error {
-	return c.post(ctx, diskRequestRoute, r)
+	return c.post(ctx, "virtual-disk", r)
 }

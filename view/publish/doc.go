@@ -1,5 +1,4 @@
-// Package publish gives the programs on a node access to the cluster's membership view. It offers two interfaces, and
-// contains both the client and the server side of each.
+// Package publish gives the programs on a node access to the cluster's membership view. It offers two interfaces.
 //
 // # Shared memory
 //
@@ -15,13 +14,16 @@
 // # HTTP API
 //
 // Use a Client in tools and scripts, or to get more than the list of members. The API is JSON over HTTP on a Unix
-// socket. A Server answers requests with data from a Source, which the daemon implements. Start with client.go and
-// document.go. Any local user may read. Commands that change the cluster require root or membership in the group
-// "rollcall". Table formats a view for people.
+// socket. Start with client.go and document.go. Any local user may read. Commands that change the cluster require root
+// or membership in the group "rollcall". Table formats a view for people.
 //
 // # Compatibility
 //
+// This package and package view are the only supported Go packages of Rollcall. Everything that a client calls or
+// receives keeps its name. Publisher, Pages and SharedPages are for the daemon, and are here only so that one package
+// owns the format of the pages.
+//
 // Documents only ever gain fields. Schema would increase if the meaning of a field changed. A Client ignores unknown
-// fields and decodes unknown node states as view.Unknown. A Server, in contrast, rejects unknown paths, parameters and
-// request fields, because ignoring them would not give a newer client what it asked for.
+// fields and decodes unknown node states as view.Unknown. The daemon, in contrast, rejects unknown paths, parameters
+// and request fields, because ignoring them would not give a newer client what it asked for.
 package publish

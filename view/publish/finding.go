@@ -5,8 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -216,22 +214,7 @@ type FindingsDocument struct {
 	BlockedBy string `json:"blocked_by,omitempty"`
 }
 
-// Finder is implemented by a Source that reports findings.
-type Finder interface {
-	// Findings returns the findings of the whole cluster.
-	Findings() FindingsDocument
-}
-
-// Findings returns the findings of the whole cluster, without the members that View also returns. If the daemon's
-// release has no findings, the error is an APIError with status 404.
+// Findings returns the findings of the whole cluster, without the members that View also returns.
 func (c *Client) Findings(ctx context.Context) (*FindingsDocument, error) {
 	return get[FindingsDocument](ctx, c, "findings")
-}
-
-func (s *Server) findings(w http.ResponseWriter, _ *http.Request, _ url.Values) {
-	d := FindingsDocument{Schema: Schema}
-	if f, ok := s.Source.(Finder); ok {
-		d = f.Findings()
-	}
-	writeJSON(w, http.StatusOK, d)
 }

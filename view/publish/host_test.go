@@ -1,9 +1,10 @@
 package publish
 
 import (
-	"context"
 	"fmt"
 	"math"
+	"net"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -56,6 +57,12 @@ type host struct {
 	stop   func() // stops serving without retiring the page, as if the daemon were killed
 	noWake bool   // whether the host lacks the socket that wakes watchers, as old daemons do
 	*Publisher
+
+	isUntrusted atomic.Bool // whether the host treats its readers as ordinary users
+
+	mu          sync.Mutex
+	watchers    []*net.UnixConn
+	watchersMax int // the number of watchers beyond which the host refuses more
 }
 
 // sharedMemory creates and maps a memfd, as the daemon does.
@@ -82,7 +89,8 @@ func newHost(t testing.TB, change ...func(*host)) *host {
 	h.pages.Register, h.reg = fd, (*register)(unsafe.Pointer(&reg[0]))
 	p, err := NewPublisher(h.mem)
 	must.Do(t, err)
-	h.Publisher, h.layout = p, layout
+	p.OnPublish = h.WakeWatchers
+	h.Publisher, h.layout, h.watchersMax = p, layout, math.MaxInt
 	for _, c := range change {
 		c(h)
 	}
@@ -90,30 +98,76 @@ func newHost(t testing.TB, change ...func(*host)) *host {
 	return h
 }
 
+// serve answers on the two sockets of the mapped view, as the daemon's package readers does.
 func (h *host) serve() {
 	h.t.Helper()
-	l, err := Listen(ViewSocket(h.socket))
+	must.Do(h.t, os.MkdirAll(filepath.Dir(h.socket), 0o755))
+	pages, err := h.pages.Share()
 	must.Do(h.t, err)
-	ctx, cancel := context.WithCancel(context.Background())
-	var services sync.WaitGroup
-	run := func(serve func() error) {
-		services.Go(func() {
-			if err := serve(); err != nil {
-				h.t.Error(err)
-			}
-		})
-	}
-	run(func() error { return ServePages(ctx, l, h.pages) })
+	stopPages := h.accept(ViewSocket(h.socket), func(c *net.UnixConn) {
+		_ = pages.Send(c, !h.isUntrusted.Load()) // The reader reports a failure.
+		c.Close()
+	})
+	stopWatchers := func() {}
 	if !h.noWake {
-		watchers, err := Listen(WakeSocket(h.socket))
-		must.Do(h.t, err)
-		run(func() error { return h.ServeWatchers(ctx, watchers) })
+		stopWatchers = h.accept(WakeSocket(h.socket), h.addWatcher)
 	}
 	h.stop = sync.OnceFunc(func() {
-		cancel()
-		services.Wait()
+		stopPages()
+		stopWatchers()
+		pages.Close()
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		for _, c := range h.watchers {
+			c.Close()
+		}
+		h.watchers = nil
 	})
 	h.t.Cleanup(h.stop)
+}
+
+// accept calls serve for one connection to a socket after another, until stop is called.
+func (h *host) accept(path string, serve func(*net.UnixConn)) (stop func()) {
+	h.t.Helper()
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: path})
+	must.Do(h.t, err)
+	var served sync.WaitGroup
+	served.Go(func() {
+		for c, err := l.AcceptUnix(); err == nil; c, err = l.AcceptUnix() {
+			serve(c)
+		}
+	})
+	return func() {
+		l.Close()
+		served.Wait()
+	}
+}
+
+func (h *host) addWatcher(c *net.UnixConn) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.watchers) >= h.watchersMax {
+		c.Close()
+		return
+	}
+	h.watchers = append(h.watchers, c)
+	wake(c)
+}
+
+// WakeWatchers sends one byte to each watcher.
+func (h *host) WakeWatchers() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, c := range h.watchers {
+		wake(c)
+	}
+}
+
+// wake sends one byte, unless the watcher has disconnected or its buffer is full.
+func wake(c *net.UnixConn) {
+	if raw, err := c.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _ = unix.Send(int(fd), []byte{0}, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL) })
+	}
 }
 
 func (h *host) open() *Reader {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 	"unicode"
@@ -39,14 +38,6 @@ type ExpectedNodes struct {
 	Finding string `json:"finding,omitempty"`
 }
 
-// Expecter is implemented by a Source that accepts maintenance announcements.
-type Expecter interface {
-	// Expected returns the announcements that have not ended, oldest first.
-	Expected() []ExpectedNodes
-	// Expect distributes o to all nodes. It returns warnings for the operator.
-	Expect(ctx context.Context, o Expectation) (warnings []string, err error)
-}
-
 // Expectation is a request to make or withdraw a maintenance announcement. A new announcement must give a reason in
 // Why.
 type Expectation struct {
@@ -54,7 +45,6 @@ type Expectation struct {
 	For   time.Duration `json:"for_ns"` // the duration, starting now; 0 withdraws the announcement
 	Why   string        `json:"why"`
 	Force bool          `json:"force"` // whether to proceed even if the cluster would lose its quorum
-	By    Peer          `json:"-"`     // the caller, which the Server fills in
 
 	// Outage makes this the announcement of a network outage, or its end. It leaves announcements that the same nodes
 	// will be down as they are.
@@ -71,18 +61,9 @@ type Expectation struct {
 
 // These are the limits of an Expectation. ExpectMax is the longest duration.
 const (
-	ExpectMax           = 366 * 24 * time.Hour
-	WhyMax              = 500     // maximum length of the reason, in bytes
-	maxExpectationBytes = 4 << 20 // maximum request size in bytes; the names of 63,488 nodes fit
+	ExpectMax = 366 * 24 * time.Hour
+	WhyMax    = 500 // maximum length of the reason, in bytes
 )
-
-// expectResponse is the response to an accepted Expectation.
-type expectResponse struct {
-	Order    string   `json:"order"`
-	Warnings []string `json:"warnings"`
-}
-
-const expectPath = "expect"
 
 // Validate returns an error if the request is incomplete or exceeds a limit.
 func (o *Expectation) Validate() error {
@@ -121,54 +102,18 @@ func (c *Client) Expect(ctx context.Context, o Expectation) (warnings []string, 
 	if err != nil {
 		return nil, fmt.Errorf("encode the announcement: %w", err)
 	}
-	body, err := c.call(ctx, http.MethodPost, expectPath, text)
+	body, err := c.call(ctx, http.MethodPost, "expect", text)
 	if err != nil {
 		return nil, err
 	}
 	defer body.Close()
-	var a expectResponse
+	var a struct {
+		Warnings []string `json:"warnings"`
+	}
 	if err := json.NewDecoder(body).Decode(&a); err != nil {
 		return nil, c.wrapError(ctx, "read the response of", err)
 	}
 	return a.Warnings, nil
-}
-
-func (s *Server) expected(w http.ResponseWriter, _ *http.Request, _ url.Values) {
-	list := []ExpectedNodes{}
-	if e, ok := s.Source.(Expecter); ok {
-		list = append(list, e.Expected()...)
-	}
-	writeJSON(w, http.StatusOK, list)
-}
-
-func (s *Server) expect(w http.ResponseWriter, r *http.Request, _ url.Values) {
-	peer := peerOf(r.Context())
-	if err := s.authorizeCommand(peer); err != nil {
-		writeError(w, http.StatusForbidden, "expect: %v", err)
-		return
-	}
-	o, err := decodeStrict[Expectation](http.MaxBytesReader(w, r.Body, maxExpectationBytes))
-	if err == nil {
-		err = o.Validate()
-	}
-	if err != nil {
-		writeError(w, http.StatusBadRequest, "expect: %v", err)
-		return
-	}
-	o.By = peer
-	e, ok := s.Source.(Expecter)
-	if !ok {
-		writeError(w, http.StatusConflict, "expect: this daemon does not accept announcements")
-		return
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
-	defer cancel()
-	warnings, err := e.Expect(ctx, *o)
-	if err != nil {
-		writeError(w, commandStatus(err), "expect: %v", err)
-		return
-	}
-	writeJSON(w, http.StatusAccepted, expectResponse{expectPath, append([]string{}, warnings...)})
 }
 
 // Expect marks the members that are expected to be down. Such a member is planned while it is out of the view.

@@ -2,6 +2,8 @@ package publish
 
 import (
 	"errors"
+	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,7 +42,10 @@ func TestClientsTrustOnlyTheirOwnPrivateDirectory(t *testing.T) {
 			t.Cleanup(func() { os.RemoveAll(parent) })
 			dir := filepath.Join(parent, c.directory)
 			h := newHost(t, func(h *host) { h.socket = dir + "/rollcall.sock" })
-			serve(t, &fakeSource{}, h.socket)
+			l, err := net.Listen("unix", h.socket)
+			must.Do(t, err)
+			defer l.Close()
+			go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("{}")) }))
 			earlier := h.open()
 			c.change(t, dir)
 

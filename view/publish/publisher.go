@@ -7,11 +7,14 @@ import (
 	"rollcall/view"
 )
 
-// Publisher writes the current view to a page of shared memory. It is not safe for concurrent use.
+// Publisher writes the current view to a page of shared memory. It is not safe for concurrent use. Only the daemon
+// needs it, so it can change in any release.
 type Publisher struct {
+	// OnPublish, if it is not nil, is called after each view has become visible. It must not block.
+	OnPublish func()
+
 	page    page
 	encoder view.Encoder // refers to the bytes of the current buffer
-	waker   *waker
 }
 
 // NewPublisher returns a Publisher for mem, which must be aligned to 8 bytes. If mem already contains a valid page, the
@@ -21,7 +24,7 @@ func NewPublisher(mem []byte) (*Publisher, error) {
 	if err != nil {
 		return nil, fmt.Errorf("publish views in shared memory: %w", err)
 	}
-	p := &Publisher{page: pg, waker: newWaker()}
+	p := &Publisher{page: pg}
 	if pg.load(wordMagic) != pageMagic || pg.load(wordCapacity) != pg.capacity() {
 		pg.store(wordMagic, 0)
 		pg.store(wordCapacity, pg.capacity())
@@ -69,7 +72,9 @@ func (p *Publisher) commit(epoch uint64, b []byte, err error) error {
 	if p.page.wakeOne() {
 		go p.page.wakeAll()
 	}
-	p.WakeWatchers()
+	if p.OnPublish != nil {
+		p.OnPublish()
+	}
 	return err
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
 	"net"
 	"os"
 	"path/filepath"
@@ -21,7 +20,7 @@ import (
 )
 
 // Pages holds the file descriptors and the sizes in bytes of the two pages that readers map. The caller keeps ownership
-// of the descriptors.
+// of the descriptors. Only the daemon needs this type, so it can change in any release.
 type Pages struct {
 	View         int // the view page, which a Publisher writes
 	ViewSize     int
@@ -66,6 +65,12 @@ func ViewSocket(socket string) string {
 	return filepath.Join(filepath.Dir(socketOrDefault(socket)), "view.sock")
 }
 
+// WakeSocket returns the path of the socket through which the daemon wakes watchers, given the path of the API socket.
+// An empty path selects the same daemon as for Open.
+func WakeSocket(socket string) string {
+	return filepath.Join(filepath.Dir(ViewSocket(socket)), "wake.sock")
+}
+
 // The daemon sends one message along with the two descriptors. It consists of three big-endian 64-bit numbers:
 // helloMagic, the size of the view page, and the size of the register page. If the client could write to the pages, the
 // daemon sends only the 8 bytes of refusalMagic.
@@ -77,32 +82,26 @@ const (
 	shareWait    = time.Second
 )
 
-// These are the limits on connections whose descriptors the client has not received yet, in total and per user. The
-// kernel charges such descriptors to the daemon's user, and sends no more once they exceed the limit on open files.
-const (
-	maxUnread        = 16384
-	maxUnreadPerUser = 4096
-)
+// SharedPages holds read-only descriptors of the pages, and the messages in which readers receive them. Only the daemon
+// needs it, so it can change in any release.
+type SharedPages struct {
+	files                   []*os.File
+	hello, rights, settings []byte
+	hasMap                  bool // whether one of the pages is a BPF map
+}
 
-// ServePages sends read-only descriptors of the pages to every client that connects to l, which should come from
-// Listen. When ctx is done, it closes l and returns nil. Failures to send go to the standard logger.
-//
-// If a page is a file or memfd, ServePages sets its mode to 0444 and reopens it for reading. If it is a BPF map, the
-// map must be frozen so that only BPF programs can write to it. While CheckSharing fails, only root and this process's
-// user then get the pages.
-func ServePages(ctx context.Context, l net.Listener, p Pages) error {
-	defer l.Close()
-	s := &pageServer{
-		settings: settings{node: p.Node, gracePeriod: p.GracePeriod}.encode(),
-		unread:   newQuota(shareOfDescriptors(4, maxUnread), shareOfDescriptors(16, maxUnreadPerUser)),
-	}
+// Share prepares the pages for readers. If a page is a file or memfd, Share sets its mode to 0444 and reopens it for
+// reading. If it is a BPF map, the map must be frozen so that only BPF programs can write to it.
+func (p Pages) Share() (*SharedPages, error) {
+	s := &SharedPages{settings: settings{node: p.Node, gracePeriod: p.GracePeriod}.encode()}
 	fds := make([]int, 0, 2)
 	for _, fd := range []int{p.View, p.Register} {
 		f, err := readOnly(fd)
 		if err != nil {
-			return fmt.Errorf("share pages at %s: %w", l.Addr(), err)
+			s.Close()
+			return nil, err
 		}
-		defer f.Close()
+		s.files = append(s.files, f)
 		fds = append(fds, int(f.Fd()))
 		info, err := f.Stat()
 		s.hasMap = s.hasMap || err != nil || info.Size() == 0 // Only the file of a page has a size.
@@ -111,75 +110,32 @@ func ServePages(ctx context.Context, l net.Listener, p Pages) error {
 	for _, n := range []uint64{helloMagic, uint64(p.ViewSize), uint64(p.RegisterSize)} {
 		s.hello = binary.BigEndian.AppendUint64(s.hello, n)
 	}
-	if err := acceptEach(ctx, l, func(c *net.UnixConn) { s.serve(ctx, c) }); err != nil {
-		return fmt.Errorf("share pages at %s: %w", l.Addr(), err)
+	return s, nil
+}
+
+// Send sends the pages and the settings to a reader that has just connected. All messages fit in the buffer of an empty
+// socket, so the reader cannot block a write. If the reader is not trusted and could write to a BPF map (see
+// CheckSharing), Send sends a refusal instead, and returns the reason.
+func (s *SharedPages) Send(c *net.UnixConn, isTrusted bool) error {
+	_ = c.SetWriteDeadline(time.Now().Add(shareWait))
+	if !isTrusted && s.hasMap && CheckSharing() != nil {
+		_, _ = c.Write(binary.BigEndian.AppendUint64(nil, refusalMagic))
+		return errUnsafeHost
 	}
+	// The messages are separate, because the kernel ends a read after a message with descriptors, and readers rely on
+	// that message's size.
+	if _, _, err := c.WriteMsgUnix(s.hello, s.rights, nil); err != nil {
+		return err
+	}
+	_, _ = c.Write(s.settings) // A reader may disconnect at any time.
 	return nil
 }
 
-// pageServer holds the messages that ServePages sends.
-type pageServer struct {
-	hello, rights, settings []byte
-	hasMap                  bool // whether one of the pages is a BPF map
-	unread                  *quota
-	warnedAt                time.Time
-}
-
-// serve answers a client and releases its connection. All messages fit in the buffer of an empty socket, so the client
-// cannot block a write.
-func (s *pageServer) serve(ctx context.Context, c *net.UnixConn) {
-	_ = c.SetWriteDeadline(time.Now().Add(shareWait))
-	switch p, err := peerOfConn(c); {
-	case err != nil:
-	case !hasBudget(p.UID):
-		s.send(c)
-	case s.hasMap && CheckSharing() != nil:
-		_, _ = c.Write(binary.BigEndian.AppendUint64(nil, refusalMagic))
-		s.warn(errUnsafeHost)
-	case s.unread.acquire(p.UID):
-		s.send(c)
-		go func() {
-			awaitReceipt(ctx, c)
-			release(c)
-			s.unread.add(p.UID, -1)
-		}()
-		return
-	default:
-		s.warn(fmt.Errorf("user %d gets none until earlier connections are read or closed, because too many are unread", p.UID))
+// Close closes the read-only descriptors.
+func (s *SharedPages) Close() {
+	for _, f := range s.files {
+		f.Close()
 	}
-	release(c)
-}
-
-// send sends the pages and the settings. The messages are separate, because the kernel ends a read after a message with
-// descriptors, and readers rely on that message's size.
-func (s *pageServer) send(c *net.UnixConn) {
-	if _, _, err := c.WriteMsgUnix(s.hello, s.rights, nil); err == nil {
-		_, _ = c.Write(s.settings)
-	} else if !errors.Is(err, unix.EPIPE) { // A client may disconnect at any time.
-		s.warn(err)
-	}
-}
-
-// warn logs an error, at most once a minute because users can cause it.
-func (s *pageServer) warn(err error) {
-	if time.Since(s.warnedAt) >= time.Minute {
-		s.warnedAt = time.Now()
-		log.Printf("failed to send the pages of the mapped view: %v", err)
-	}
-}
-
-// awaitReceipt ends the response, and waits until the client has read it or has closed its socket, or until ctx is
-// done. A timeout would not help, because closing this end leaves the descriptors in the client's queue.
-func awaitReceipt(ctx context.Context, c *net.UnixConn) {
-	raw, err := c.SyscallConn()
-	if errors.Join(err, c.CloseWrite(), c.CloseRead(), c.SetWriteDeadline(time.Time{})) != nil {
-		return
-	}
-	defer context.AfterFunc(ctx, func() { _ = c.SetWriteDeadline(time.Now()) })()
-	_ = raw.Write(func(fd uintptr) bool {
-		queued, _ := unix.IoctlGetInt(int(fd), unix.SIOCOUTQ)
-		return queued < helloSize // The kernel still counts one byte while it reports that the queue is empty.
-	})
 }
 
 // unprivilegedBPF is the file of the sysctl kernel.unprivileged_bpf_disabled. Tests replace it.

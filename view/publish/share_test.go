@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 	"unsafe"
@@ -83,29 +82,30 @@ func newRegisterMap(t *testing.T) int {
 
 // The test replaces the file of the sysctl. TestUserCannotWriteWithBPF in tests/vm/host changes the real one.
 func TestUsersGetAMapOnlyIfUnprivilegedBPFIsDisabled(t *testing.T) {
-	const user = 61234
-	socket, fd := publicSocket(t), newRegisterMap(t)
+	fd := newRegisterMap(t)
 	_, err := bpf(unix.BPF_MAP_FREEZE, &struct{ fd uint32 }{uint32(fd)})
 	must.Do(t, err)
 	defer func(path string) { unprivilegedBPF = path }(unprivilegedBPF)
-	unprivilegedBPF = filepath.Join(filepath.Dir(socket), "sysctl")
-	newHost(t, func(h *host) { h.socket, h.pages.Register = socket, fd })
-	withoutMap := newHost(t, func(h *host) { h.socket = publicSocket(t) })
+	unprivilegedBPF = filepath.Join(t.TempDir(), "sysctl")
+	withMap, withoutMap := newHost(t, func(h *host) { h.pages.Register = fd }), newHost(t)
+	open := func(h *host, isTrusted bool) error {
+		h.isUntrusted.Store(!isTrusted)
+		_, err := Open(h.socket)
+		return err
+	}
 	for _, setting := range []string{"missing", "2\n", "0\n", "1\n", "?"} {
 		if setting != "missing" {
 			must.Do(t, os.WriteFile(unprivilegedBPF, []byte(setting), 0o644))
 		}
 		isSafe := setting == "1\n" || setting == "2\n"
-		if err := openAs(user, socket); isSafe && err != nil || !isSafe && !errors.Is(err, errUnsafeHost) {
+		if err := open(withMap, false); isSafe && err != nil || !isSafe && !errors.Is(err, errUnsafeHost) {
 			t.Errorf("with the setting %q, the user gets: %v", setting, err)
 		}
-		must.Do(t, errors.Join(openAs(0, socket), openAs(user, withoutMap.socket)))
+		must.Do(t, errors.Join(open(withMap, true), open(withoutMap, false)))
 	}
 
-	program := compile(t, "testdata/query.c")
-	must.Do(t, os.Chmod(filepath.Dir(filepath.Dir(program)), 0o755))
-	query := exec.Command(program, socket)
-	query.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: user, Gid: user}}
+	withMap.isUntrusted.Store(true)
+	query := exec.Command(compile(t, "testdata/query.c"), withMap.socket)
 	if out, err := query.Output(); string(out) != errUnsafeHost.Error()+"\n" {
 		t.Errorf("the C reader prints %q: %v", out, err)
 	}

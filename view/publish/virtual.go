@@ -1,22 +1,17 @@
 package publish
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"iter"
-	"net"
 	"net/http"
 	"net/url"
 	"path/filepath"
 	"slices"
 	"time"
-
-	"rollcall/view"
 )
 
 // VirtualMachinesMax is the maximum number of VMs in a virtual cluster. It equals the maximum size of a group.
@@ -323,143 +318,6 @@ type Right struct {
 	Generation  uint16 `json:"generation"`  // the generation of the host's group
 }
 
-// Provider is implemented by a Source that manages virtual clusters.
-type Provider interface {
-	// Virtual describes the virtual clusters. It waits briefly for the status of the VMs.
-	Virtual(ctx context.Context) (VirtualDocument, error)
-	// Provide executes an operator command for virtual clusters, in the same way as Source.Do.
-	Provide(ctx context.Context, o VirtualOrder) error
-	// Hosted returns the desired state of this host. Source.Changed signals when it may have changed.
-	Hosted() (HostedDocument, error)
-	// Report replaces the known status of all VMs on this host.
-	Report(machines []MachineReport) error
-}
-
-// These are the size limits of request bodies, in bytes.
-const (
-	virtualOrderMax  = 64 << 10
-	machineReportMax = 16 << 20
-)
-
-// provider returns the Source as a Provider. If it is not one, provider writes an error response and returns false.
-func (s *Server) provider(w http.ResponseWriter) (Provider, bool) {
-	p, ok := s.Source.(Provider)
-	if !ok {
-		writeError(w, http.StatusNotFound, "this daemon does not manage VMs")
-	}
-	return p, ok
-}
-
-func (s *Server) virtual(w http.ResponseWriter, r *http.Request, _ url.Values) {
-	p, ok := s.provider(w)
-	if !ok {
-		return
-	}
-	d, err := p.Virtual(r.Context())
-	if err != nil {
-		writeError(w, http.StatusConflict, "%v", err)
-		return
-	}
-	writeJSON(w, http.StatusOK, d)
-}
-
-func (s *Server) virtualOrder(w http.ResponseWriter, r *http.Request, _ url.Values) {
-	peer := peerOf(r.Context())
-	if err := s.authorizeCommand(peer); err != nil {
-		writeError(w, http.StatusForbidden, "virtual clusters: %v", err)
-		return
-	}
-	p, ok := s.provider(w)
-	if !ok {
-		return
-	}
-	o, err := decodeStrict[VirtualOrder](http.MaxBytesReader(w, r.Body, virtualOrderMax))
-	if err != nil {
-		writeError(w, http.StatusBadRequest, "virtual clusters: %v", err)
-		return
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
-	defer cancel()
-	if err := p.Provide(ctx, *o); err != nil {
-		writeError(w, http.StatusConflict, "%v", err)
-		return
-	}
-	writeJSON(w, http.StatusAccepted, map[string]string{"order": o.Kind})
-}
-
-// providerForRoot is like provider, but also requires the caller to be root. Other users must neither read the keys of
-// virtual clusters nor impersonate rollcall-vmd.
-func (s *Server) providerForRoot(w http.ResponseWriter, r *http.Request) (Provider, bool) {
-	if peerOf(r.Context()).UID != 0 {
-		writeError(w, http.StatusForbidden, "%s is reserved for rollcall-vmd and requires root", r.URL.Path)
-		return nil, false
-	}
-	return s.provider(w)
-}
-
-// hosted streams the desired state of this host, and sends it again after each change.
-func (s *Server) hosted(w http.ResponseWriter, r *http.Request, _ url.Values) {
-	p, ok := s.providerForRoot(w, r)
-	if !ok {
-		return
-	}
-	if _, err := p.Hosted(); err != nil {
-		writeError(w, http.StatusConflict, "%v", err)
-		return
-	}
-	out := newStream(w, r)
-	var last []byte
-	for out.waitUntilDrained(r.Context()) {
-		changed := s.Source.Changed()
-		d, err := p.Hosted()
-		if err != nil {
-			return
-		}
-		b, err := json.Marshal(d)
-		if err != nil || !bytes.Equal(b, last) && !out.writeLine(b) {
-			return
-		}
-		last = b
-		select {
-		case <-changed:
-		case <-r.Context().Done():
-			return
-		}
-	}
-}
-
-func (s *Server) report(w http.ResponseWriter, r *http.Request, _ url.Values) {
-	p, ok := s.providerForRoot(w, r)
-	if !ok {
-		return
-	}
-	machines, err := decodeStrict[[]MachineReport](http.MaxBytesReader(w, r.Body, machineReportMax))
-	if err != nil {
-		writeError(w, http.StatusBadRequest, "VM report: %v", err)
-		return
-	}
-	if err := p.Report(*machines); err != nil {
-		writeError(w, http.StatusConflict, "%v", err)
-		return
-	}
-	writeJSON(w, http.StatusAccepted, map[string]string{"order": "report"})
-}
-
-// decodeStrict decodes exactly one JSON value. It rejects unknown fields, because ignoring a field from a newer client
-// would change the meaning of the request.
-func decodeStrict[T any](from io.Reader) (*T, error) {
-	v := new(T)
-	d := json.NewDecoder(from)
-	d.DisallowUnknownFields()
-	if err := d.Decode(v); err != nil {
-		return nil, fmt.Errorf("invalid request body: %w", err)
-	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("invalid request body: more than one JSON value")
-	}
-	return v, nil
-}
-
 // Virtual returns the virtual clusters.
 func (c *Client) Virtual(ctx context.Context) (*VirtualDocument, error) {
 	return get[VirtualDocument](ctx, c, "virtual")
@@ -496,102 +354,12 @@ func (c *Client) post(ctx context.Context, path string, v any) error {
 // consoleProtocol is the HTTP Upgrade token for a console connection, which carries raw bytes in both directions.
 const consoleProtocol = "rollcall-console"
 
-// Consoles is implemented by a Source that gives access to the serial consoles of VMs.
-type Consoles interface {
-	// Console connects to the console of the named VM on whichever host runs it. The connection first delivers the
-	// earlier console output as text, then the byte ConsoleNow, and then live output. It closes when the VM exits.
-	Console(ctx context.Context, machine string) (io.ReadWriteCloser, error)
-}
-
 // ConsoleNow is the byte that separates a console's earlier output from its live output.
 const ConsoleNow = '\x00'
 
-// consoleTimeout limits the time for connecting to a console on the VM's host.
-const consoleTimeout = 15 * time.Second
-
-func (s *Server) console(w http.ResponseWriter, r *http.Request, query url.Values) {
-	meterOf(r.Context()).stop() // A console stays open for long, and only trusted users may use it.
-	peer := peerOf(r.Context())
-	if err := s.authorizeConsole(peer); err != nil {
-		writeError(w, http.StatusForbidden, "console: %v", err)
-		return
-	}
-	consoles, ok := s.Source.(Consoles)
-	if !ok {
-		writeError(w, http.StatusNotFound, "this daemon does not manage VMs")
-		return
-	}
-	name := query.Get("machine")
-	switch {
-	case name == "" || len(name) > view.NameMax:
-		writeError(w, http.StatusBadRequest, "console: invalid machine=%.80q: give the name of a VM", name)
-		return
-	case r.Header.Get("Upgrade") != consoleProtocol:
-		w.Header().Set("Upgrade", consoleProtocol)
-		writeError(w, http.StatusUpgradeRequired, "console: the request must upgrade to %s; use `rollcall vc console %s`", consoleProtocol, name)
-		return
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), consoleTimeout)
-	defer cancel()
-	machine, err := consoles.Console(ctx, name)
-	if err != nil {
-		writeError(w, http.StatusConflict, "console of %s: %v", name, err)
-		return
-	}
-	Relay(w, r, machine)
-}
-
-// authorizeConsole returns an error with a remedy unless p may use consoles. This permission is separate from the
-// permission to send commands, because managing a VM does not imply access to its contents.
-func (s *Server) authorizeConsole(p Peer) error {
-	if s.ConsoleGroup == "" && p.UID != 0 {
-		return fmt.Errorf("not permitted for user %d: run it as root, or set consoles in [virtual] to one of the user's groups", p.UID)
-	}
-	return authorizeGroup(p, s.ConsoleGroup)
-}
-
-// SwitchToConsole takes over the connection of an HTTP request and upgrades it to the console protocol.
-func SwitchToConsole(w http.ResponseWriter) (net.Conn, error) {
-	conn, buffered, err := http.NewResponseController(w).Hijack()
-	if err == nil {
-		_, err = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", consoleProtocol)
-		if err != nil {
-			conn.Close()
-		}
-	}
-	if err != nil {
-		return nil, fmt.Errorf("upgrade to a console connection: %w", err)
-	}
-	return &upgradedConn{conn, buffered.Reader}, nil
-}
-
-// upgradedConn is a hijacked connection. It reads through the HTTP server's buffer, which may already contain data.
-type upgradedConn struct {
-	net.Conn
-	buffered *bufio.Reader
-}
-
-func (s *upgradedConn) Read(b []byte) (int, error) { return s.buffered.Read(b) }
-
-// Relay upgrades the request's connection and copies bytes between it and a VM's console in both directions. It closes
-// both when either side closes or the server shuts down.
-func Relay(w http.ResponseWriter, r *http.Request, machine io.ReadWriteCloser) {
-	defer machine.Close()
-	user, err := SwitchToConsole(w)
-	if err != nil {
-		return
-	}
-	defer user.Close()
-	defer context.AfterFunc(r.Context(), func() { user.Close() })()
-	go func() {
-		_, _ = io.Copy(machine, user)
-		machine.Close()
-	}()
-	_, _ = io.Copy(user, machine)
-}
-
-// Console connects to the serial console of a VM, as described at Consoles. The caller must be root or a member of the
-// console group in the host's configuration.
+// Console connects to the serial console of the named VM on whichever host runs it. The connection first delivers the
+// earlier console output as text, then the byte ConsoleNow, and then live output. It closes when the VM exits. The
+// caller must be root or a member of the console group in the host's configuration.
 func (c *Client) Console(ctx context.Context, machine string) (io.ReadWriteCloser, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://rollcall/v1/virtual-console?machine="+url.QueryEscape(machine), nil)
 	if err != nil {

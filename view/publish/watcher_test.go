@@ -118,9 +118,9 @@ func (h *host) awaitWatchers(want int, meanwhile func()) {
 	h.t.Helper()
 	for end := time.Now().Add(30 * time.Second); ; time.Sleep(time.Millisecond) {
 		meanwhile()
-		h.waker.mu.Lock()
-		got := len(h.waker.conns)
-		h.waker.mu.Unlock()
+		h.mu.Lock()
+		got := len(h.watchers)
+		h.mu.Unlock()
 		if got == want {
 			return
 		}
@@ -246,8 +246,8 @@ func TestWatcherWorksWithAnOldDaemonAndFollowsItsUpgrade(t *testing.T) {
 
 func TestWatchersBeyondTheLimitPollUntilThereIsSpace(t *testing.T) {
 	t.Parallel()
-	const limit = 128
-	h := newHost(t, func(h *host) { h.waker.maxPerUser = limit })
+	const limit = 2
+	h := newHost(t, func(h *host) { h.watchersMax = limit })
 	h.grantLease(1, 1, time.Hour)
 	var all []goProgram
 	for range limit + 1 {
@@ -264,43 +264,14 @@ func TestWatchersBeyondTheLimitPollUntilThereIsSpace(t *testing.T) {
 	if last.accepted {
 		t.Fatal("the host accepted a watcher beyond the limit")
 	}
-	must.Do(t, all[0].Watcher.Close())
+	h.mu.Lock()
+	h.watchersMax++
+	h.mu.Unlock()
 	for end := time.Now().Add(30 * time.Second); !last.accepted; last.query("change 10") {
 		if time.Now().After(end) {
-			t.Fatal("the host did not reuse the space of a closed watcher")
+			t.Fatal("the watcher did not connect again")
 		}
 	}
-}
-
-func TestWakerRefusesClientThatHasSentData(t *testing.T) {
-	for data, want := range map[string]int{"": 1, "x": 0} {
-		pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-		must.Do(t, err)
-		client, server := os.NewFile(uintptr(pair[0]), "client"), os.NewFile(uintptr(pair[1]), "server")
-		_, err = client.WriteString(data)
-		must.Do(t, err)
-		c, err := net.FileConn(server)
-		must.Do(t, err)
-		w := newWaker()
-		if w.add(c.(*net.UnixConn)); len(w.conns) != want {
-			t.Errorf("after the client sent %q, the waker holds %d connections, want %d", data, len(w.conns), want)
-		}
-		w.keep(func(watcherConn) bool { return false })
-		must.Do(t, errors.Join(c.Close(), client.Close(), server.Close()))
-	}
-}
-
-func TestWatcherThatDoesNotReadBlocksNoOtherWatcher(t *testing.T) {
-	h := newHost(t)
-	h.grantLease(1, 1, time.Hour)
-	stalled, p := watch(t, h), watchingProgram{t, watch(t, h).query}
-	h.awaitWatchers(2, func() {})
-	for epoch := uint64(1); epoch <= 100; epoch++ {
-		h.publish(viewForEpoch(epoch))
-		p.expectChange(fmt.Sprintf("epoch %d valid 1", epoch))
-	}
-	watchingProgram{t, stalled.query}.expectChange("epoch 100 valid 1")
-	h.awaitWatchers(2, func() {})
 }
 
 func TestCloseEndsAWaitingWatcher(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"net/netip"
 	"os"
 	"os/user"
@@ -19,13 +20,17 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/cmd/internal/daemon/apiserver"
+	"rollcall/cmd/internal/daemon/unixsock"
+	"rollcall/cmd/internal/daemon/wakeup"
+	"rollcall/cmd/internal/vm/vmapi"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
 
 // fake is a daemon without a cluster. It answers with the data that the test sets.
 type fake struct {
-	publish.Signal
+	wakeup.Signal
 	socket string
 	stop   func()
 
@@ -68,15 +73,15 @@ func start(t *testing.T) *fake {
 // serve answers requests until stop is called.
 func (f *fake) serve(t *testing.T) {
 	t.Helper()
-	l, err := publish.Listen(f.socket)
+	l, err := unixsock.Listen(f.socket)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	server := &publish.Server{Source: f}
+	server := &apiserver.Server{Source: f, Routes: f.routesOfParts()}
 	if g, err := user.LookupGroupId(strconv.Itoa(os.Getgid())); err == nil {
-		server.Group, server.ConsoleGroup = g.Name, g.Name // This lets the tests send commands without being root.
+		server.Group = g.Name // This lets the tests send commands without being root.
 	}
 	go func() { done <- server.Serve(ctx, l) }()
 	f.stop = sync.OnceFunc(func() {
@@ -472,5 +477,46 @@ func (f *fake) Console(_ context.Context, machine string) (io.ReadWriteCloser, e
 	return here, nil
 }
 
-func (f *fake) Hosted() (publish.HostedDocument, error) { return publish.HostedDocument{}, nil }
-func (f *fake) Report([]publish.MachineReport) error    { return nil }
+func (*fake) Refresh(context.Context) {}
+
+func (*fake) Explain(context.Context, uint64) {}
+
+func (f *fake) ViewSize() int { return len(f.View().Members) }
+
+// routesOfParts returns the routes for findings and VMs that the commands use.
+func (f *fake) routesOfParts() []apiserver.Route {
+	answer := func(w http.ResponseWriter, document any, err error) {
+		if err != nil {
+			apiserver.WriteError(w, http.StatusConflict, "%v", err)
+			return
+		}
+		apiserver.WriteJSON(w, http.StatusOK, document)
+	}
+	findings := func(w http.ResponseWriter, _ *apiserver.Request) { answer(w, f.Findings(), nil) }
+	virtual := func(w http.ResponseWriter, r *apiserver.Request) {
+		d, err := f.Virtual(r.Context())
+		answer(w, d, err)
+	}
+	command := func(w http.ResponseWriter, r *apiserver.Request) {
+		o, err := apiserver.ReadBody[publish.VirtualOrder](w, r.Request, vmapi.CommandMax)
+		if err == nil {
+			err = f.Provide(r.Context(), *o)
+		}
+		answer(w, nil, err)
+	}
+	console := func(w http.ResponseWriter, r *apiserver.Request) {
+		name := r.Query.Get("machine")
+		machine, err := f.Console(r.Context(), name)
+		if err != nil {
+			answer(w, nil, fmt.Errorf("console of %s: %w", name, err))
+			return
+		}
+		vmapi.Relay(w, r.Request, machine)
+	}
+	return []apiserver.Route{
+		{Method: http.MethodGet, Path: "/v1/findings", Handler: findings},
+		{Method: http.MethodGet, Path: "/v1/virtual", Handler: virtual},
+		{Method: http.MethodPost, Path: "/v1/virtual-order", HasBody: true, Handler: command},
+		{Method: http.MethodGet, Path: "/v1/virtual-console", Params: []string{"machine"}, Handler: console},
+	}
+}

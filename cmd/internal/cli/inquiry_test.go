@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"rollcall/cmd/internal/daemon/apiserver"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -13,7 +14,7 @@ import (
 // silentGroup is a fake daemon whose group does not answer an inquiry.
 type silentGroup struct{ *fake }
 
-func (f *fake) Inquiring(context.Context) publish.Source {
+func (f *fake) Inquiring(context.Context) apiserver.Source {
 	if f.isGroupSilent.Load() {
 		return silentGroup{f}
 	}

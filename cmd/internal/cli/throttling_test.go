@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/cmd/internal/daemon/apiserver"
 	"rollcall/tests/must"
-	"rollcall/view/publish"
 )
 
 // throttleOnce serves a fake daemon that refuses the first request to a path. It calls again for each later one.
@@ -19,7 +19,8 @@ func throttleOnce(t *testing.T, path string, again func()) (socket string) {
 	socket = filepath.Join(t.TempDir(), "socket")
 	l, err := net.Listen("unix", socket)
 	must.Do(t, err)
-	api, requests := &publish.Server{Source: start(t)}, new(atomic.Int32)
+	f := start(t)
+	api, requests := &apiserver.Server{Source: f, Routes: f.routesOfParts()}, new(atomic.Int32)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == path {
 			if requests.Add(1) == 1 {

@@ -10,7 +10,9 @@ import (
 	"syscall"
 	"testing"
 
+	"rollcall/cmd/internal/daemon/apiserver"
 	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/daemon/unixsock"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -36,10 +38,10 @@ func (d *failingDisk) View() publish.Document {
 
 func serveFailingDisk(t *testing.T) (_ *failingDisk, socket string) {
 	d, socket := &failingDisk{fake: start(t), written: make(chan error, 1)}, filepath.Join(t.TempDir(), "socket")
-	l, err := publish.Listen(socket)
+	l, err := unixsock.Listen(socket)
 	must.Do(t, err)
 	done := make(chan error)
-	go func() { done <- (&publish.Server{Source: d, Group: strconv.Itoa(os.Getgid())}).Serve(t.Context(), l) }()
+	go func() { done <- (&apiserver.Server{Source: d, Group: strconv.Itoa(os.Getgid())}).Serve(t.Context(), l) }()
 	t.Cleanup(func() { <-done })
 	return d, socket
 }
@@ -95,9 +97,9 @@ func TestInterruptedLeaveStillReportsThatItIsUnsaved(t *testing.T) {
 	defer cancel()
 	d, socket := &failingDisk{fake: start(t), written: make(chan error, 1)}, filepath.Join(t.TempDir(), "s")
 	d.written <- syscall.EROFS
-	l, err := publish.Listen(socket)
+	l, err := unixsock.Listen(socket)
 	must.Do(t, err)
-	server, done := &publish.Server{Source: interruptedLeave{d, cancel}, Group: strconv.Itoa(os.Getgid())}, make(chan error)
+	server, done := &apiserver.Server{Source: interruptedLeave{d, cancel}, Group: strconv.Itoa(os.Getgid())}, make(chan error)
 	go func() { done <- server.Serve(t.Context(), l) }()
 	t.Cleanup(func() { <-done })
 	if r := invoke(ctx, socket, "leave", "-t", "1m"); r.code != exitError || !strings.Contains(r.errors, "not saved") {

@@ -107,8 +107,8 @@ func (p *problems) checkDataPlane(c *Config) {
 }
 
 func (p *problems) checkSocket(c *Config) {
-	if len(c.Socket) > publish.SocketPathMax {
-		p.atKey("socket", "the path has %d bytes; a Unix socket allows at most %d", len(c.Socket), publish.SocketPathMax)
+	if len(c.Socket) > socketPathMax {
+		p.atKey("socket", "the path has %d bytes; a Unix socket allows at most %d", len(c.Socket), socketPathMax)
 	}
 }
 
@@ -393,3 +393,6 @@ func expand(list string) ([]string, error) {
 	}
 	return names, nil
 }
+
+// socketPathMax is the maximum length of the path of a Unix socket, in bytes.
+const socketPathMax = 107

@@ -14,6 +14,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/hooks"
+	"rollcall/cmd/internal/daemon/part"
 	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/host/service"
 	"rollcall/cmd/internal/packaging/version"
@@ -25,13 +26,12 @@ const (
 	exitUsage  = 2
 )
 
-// Main runs the command with the arguments of this process. The caller must be locked to the main thread, on which the
-// daemon restarts itself.
-func Main() {
+// Main runs the command with the arguments of this process, and with the given parts. The caller must be locked to the
+// main thread, on which the daemon restarts itself.
+func Main(parts ...part.Part) {
 	hooks.BecomeRunner()
-	becomeWorkerOfPart()
 	service.SurviveClosedLog()
-	if err := commandWith(&scheduler{}).Execute(); err != nil {
+	if err := commandWith(&scheduler{}, parts...).Execute(); err != nil {
 		fmt.Fprintf(os.Stderr, "rollcalld: %v\n", err)
 		if _, ok := errors.AsType[runtimeError](err); ok {
 			os.Exit(exitFailed)
@@ -48,7 +48,7 @@ func (e runtimeError) Unwrap() error { return e.error }
 // command returns a command that leaves the scheduling of the process unchanged.
 func command() *cobra.Command { return commandWith(nil) }
 
-func commandWith(s *scheduler) *cobra.Command {
+func commandWith(s *scheduler, parts ...part.Part) *cobra.Command {
 	var path string
 	var check, reserve, showVersion, isPrivate bool
 	c := &cobra.Command{
@@ -100,7 +100,7 @@ line is invalid.`,
 				set[key] = *value
 			}
 		}
-		args := arguments{config: path, flags: set, isPrivate: isPrivate}
+		args := arguments{config: path, flags: set, isPrivate: isPrivate, parts: parts}
 		if !check {
 			args.scheduler = s
 			return args.serve(c.Context())

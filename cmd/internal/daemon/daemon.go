@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"rollcall/cmd/internal/daemon/api"
+	"rollcall/cmd/internal/daemon/readers"
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/packaging/version"
 	"rollcall/cmd/internal/rpc"
@@ -131,8 +132,8 @@ func (d *daemon) deliver(m protocol.Message, processed func()) error {
 // serve starts all services that run next to the loop.
 func (d *daemon) serve(ctx context.Context, services *errgroup.Group, l *listeners) {
 	services.Go(func() error { return d.api.Serve(ctx, l.api) })
-	services.Go(func() error { return publish.ServePages(ctx, l.pages, readerPages(d.plane.Pages(), d.plan.cfg)) })
-	services.Go(func() error { return d.publisher.ServeWatchers(ctx, l.watchers) })
+	services.Go(func() error { return readers.ServePages(ctx, l.pages, readerPages(d.plane.Pages(), d.plan.cfg)) })
+	services.Go(func() error { return d.watchers.Serve(ctx, l.watchers) })
 	for _, daemons := range l.daemons {
 		d.addresses.listeners.start(daemons.Addr().String(), daemons)
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,7 +25,6 @@ import (
 	"rollcall/cmd/internal/daemon/hooks"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/statedir"
-	"rollcall/cmd/internal/health/hostcheck"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control/protocol"
 	"rollcall/tests/must"
@@ -34,7 +34,6 @@ import (
 
 func TestMain(m *testing.M) {
 	hooks.BecomeRunner()
-	hostcheck.BecomeWorker()
 	os.Exit(m.Run())
 }
 
@@ -105,6 +104,7 @@ nodes = "n[1-2]"
 }
 
 // The test bootstraps a single-node cluster on the socket data plane, checks it through every interface, and stops it.
+// The daemon runs without any part.
 func TestDaemonFromStartToEnd(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
@@ -172,6 +172,8 @@ func TestDaemonFromStartToEnd(t *testing.T) {
 		t.Errorf("group %+v, %v", group, err)
 	}
 
+	checkHasNoParts(t, client)
+
 	for _, want := range []string{"READY=1", "STATUS=epoch 1 of instance 1: 1 of 2 nodes, leader n1", "WATCHDOG=1"} {
 		manager.expect(t, want)
 	}
@@ -209,6 +211,18 @@ func TestDaemonFromStartToEnd(t *testing.T) {
 	record, err := statedir.LoadRecord(cfg.StateDir)
 	if err != nil || record.Instance != 1 || len(record.Voters) != 1 || record.Voters[0].Name != "n1" {
 		t.Errorf("record %+v, %v", record, err)
+	}
+}
+
+// checkHasNoParts checks that a daemon without parts reports its status, and lacks the routes of the parts.
+func checkHasNoParts(t *testing.T, client *publish.Client) {
+	t.Helper()
+	errorOf := func(_ any, err error) error { return err }
+	must.Do(t, errors.Join(errorOf(client.Status(t.Context())), errorOf(client.Stats(t.Context()))))
+	for _, err := range []error{errorOf(client.Virtual(t.Context())), errorOf(client.Findings(t.Context()))} {
+		if refused, ok := errors.AsType[*publish.APIError](err); !ok || refused.Status != http.StatusNotFound {
+			t.Errorf("a request for a part gives %v, want status 404", err)
+		}
 	}
 }
 

@@ -18,6 +18,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config/key"
+	"rollcall/cmd/internal/daemon/apiserver"
+	"rollcall/cmd/internal/daemon/unixsock"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control/protocol"
 	"rollcall/tests/must"
@@ -141,9 +143,9 @@ func TestPanicOfHandlerIsLogged(t *testing.T) {
 	_, flush := newLog(file, "info", "cn001")
 
 	socket := filepath.Join(t.TempDir(), "api")
-	api, err := publish.Listen(socket)
+	api, err := unixsock.Listen(socket)
 	must.Do(t, err)
-	go (&publish.Server{}).Serve(t.Context(), api) // The server has no source.
+	go (&apiserver.Server{}).Serve(t.Context(), api) // The server has no source.
 	if _, err := publish.NewClient(socket).View(t.Context()); err == nil {
 		t.Error("the API request has succeeded")
 	}
@@ -167,7 +169,7 @@ func TestPanicOfHandlerIsLogged(t *testing.T) {
 			stacks += fields["stack"].(string)
 		}
 	}
-	if !strings.Contains(stacks, "rollcall/view/publish.") || !strings.Contains(stacks, "rollcall/cmd/internal/rpc.") {
+	if !strings.Contains(stacks, "rollcall/cmd/internal/daemon/apiserver.") || !strings.Contains(stacks, "rollcall/cmd/internal/rpc.") {
 		t.Errorf("the log lacks a stack:\n%s", text)
 	}
 }

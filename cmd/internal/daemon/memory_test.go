@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"rollcall/view/publish"
+	"rollcall/cmd/internal/daemon/wakeup"
 )
 
 func TestMemoryIsReleasedOnceAfterWorkWithoutEvents(t *testing.T) {
@@ -25,7 +25,7 @@ func TestMemoryIsReleasedOnceAfterWorkWithoutEvents(t *testing.T) {
 
 func TestMemoryIsReleasedOnceAfterEachBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var events publish.Signal
+		var events wakeup.Signal
 		var releases atomic.Int32
 		go afterEachBurst(t.Context(), events.Changed, func() { releases.Add(1) })
 		expect := func(after time.Duration, want int32, when string) {

@@ -13,6 +13,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/daemon/unixsock"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control/rules"
 	"rollcall/dataplane"
@@ -125,13 +126,13 @@ func (p *plan) listen() (_ *listeners, err error) {
 		}
 		l.all, l.isAlone = append(l.all, c), l.isAlone && isAlone
 	}
-	if l.api, err = l.keep(publish.Listen(p.cfg.Socket)); err != nil {
+	if l.api, err = l.keep(unixsock.Listen(p.cfg.Socket)); err != nil {
 		return nil, err
 	}
-	if l.pages, err = l.keep(publish.Listen(publish.ViewSocket(p.cfg.Socket))); err != nil {
+	if l.pages, err = l.keep(unixsock.Listen(publish.ViewSocket(p.cfg.Socket))); err != nil {
 		return nil, err
 	}
-	if l.watchers, err = l.keep(publish.Listen(publish.WakeSocket(p.cfg.Socket))); err != nil {
+	if l.watchers, err = l.keep(unixsock.Listen(publish.WakeSocket(p.cfg.Socket))); err != nil {
 		return nil, err
 	}
 	for _, at := range p.rpcAddresses {

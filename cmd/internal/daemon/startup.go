@@ -17,9 +17,10 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/api"
+	"rollcall/cmd/internal/daemon/part"
 	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/daemon/unixsock"
 	"rollcall/dataplane/plane"
-	"rollcall/view/publish"
 )
 
 const (
@@ -36,7 +37,8 @@ type arguments struct {
 	// file, and is ended by SIGKILL.
 	isPrivate bool
 
-	scheduler *scheduler // applies each configuration that is loaded to the process; may be nil
+	scheduler *scheduler  // applies each configuration that is loaded to the process; may be nil
+	parts     []part.Part // the parts that the main package has chosen
 }
 
 // loadPlan loads the configuration, applies its scheduling and builds the plan. Even with an error it returns a
@@ -114,7 +116,7 @@ func (a *arguments) awaitPlan(ctx context.Context, hangups <-chan os.Signal) (*p
 	}
 	due, stop := startupTicker()
 	defer stop()
-	var reporter waitReporter
+	reporter := waitReporter{parts: a.parts}
 	defer func() {
 		reporter.end()
 		notifyStarting()
@@ -161,6 +163,7 @@ func (a *arguments) awaitPlan(ctx context.Context, hangups <-chan os.Signal) (*p
 
 // waitReporter reports why the daemon cannot start yet.
 type waitReporter struct {
+	parts   []part.Part
 	why     string
 	code    string // the machine-readable form of why
 	since   time.Time
@@ -188,12 +191,11 @@ func (r *waitReporter) report(ctx context.Context, cfg *config.Config, err error
 
 // serveAPI runs a temporary API server until pause is called.
 func (r *waitReporter) serveAPI(ctx context.Context, cfg *config.Config, what string) error {
-	l, err := publish.Listen(cfg.Socket)
+	l, err := unixsock.Listen(cfg.Socket)
 	if err != nil {
 		return err
 	}
-	s := api.NewWaiting(cfg, what, r.code, r.since)
-	plugIdleParts(s.Source)
+	s := api.NewWaiting(cfg, what, r.code, r.since, r.parts...)
 	ctx, cancel := context.WithCancel(ctx)
 	var served sync.WaitGroup
 	served.Go(func() {

@@ -16,6 +16,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/daemon/unixsock"
 	"rollcall/control/record"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
@@ -66,7 +67,7 @@ func (d *waitingDaemon) expectStarted() *plan {
 	select {
 	case p := <-d.plans:
 		must.Do(d, <-d.failed)
-		if _, err := publish.Listen(p.cfg.Socket); !errors.Is(err, publish.ErrLiving) {
+		if _, err := unixsock.Listen(p.cfg.Socket); !errors.Is(err, unixsock.ErrInUse) {
 			d.Errorf("the API's socket: %v", err)
 		}
 		p.close()

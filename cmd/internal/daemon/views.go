@@ -10,6 +10,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/history"
 	"rollcall/cmd/internal/daemon/hooks"
+	"rollcall/cmd/internal/daemon/readers"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/control/protocol"
 	"rollcall/control/rules"
@@ -24,6 +25,7 @@ type viewPublisher struct {
 	log       zerolog.Logger
 	state     *snapshot.State
 	publisher *publish.Publisher
+	watchers  *readers.Waker
 	hooks     *hooks.Hooks
 	notifier  *notifier
 	records   *history.Records
@@ -84,7 +86,7 @@ func (p *viewPublisher) reportValidity(valid bool) {
 		p.notifier.setStatus("not valid: " + p.summary)
 		p.log.WithLevel(warningIf(!p.expected.explainsLostView())).Msg("the view is no longer valid: no leader with a quorum is extending its lease")
 	}
-	p.publisher.WakeWatchers()
+	p.watchers.Wake()
 	p.hooks.Valid(valid)
 	p.state.Raise()
 }

@@ -11,6 +11,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/history"
 	"rollcall/cmd/internal/daemon/hooks"
+	"rollcall/cmd/internal/daemon/readers"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/control"
@@ -43,7 +44,7 @@ func newLargeCluster(t testing.TB, groups int) *largeCluster {
 	must.Do(t, err)
 	state := &snapshot.State{Config: cfg, Now: func() rules.Time { return 0 }}
 	c.viewPublisher = viewPublisher{
-		log: zerolog.Nop(), state: state, publisher: publisher, notifier: newNotifier(),
+		log: zerolog.Nop(), state: state, publisher: publisher, watchers: readers.NewWaker(), notifier: newNotifier(),
 		hooks: hooks.New(hooks.Options{}), records: history.New(&survey.Survey{State: state}, nil, zerolog.Nop()),
 	}
 	c.receive(t, c.delta(c.full))

@@ -13,6 +13,7 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/hooks"
+	"rollcall/cmd/internal/daemon/readers"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
 	"rollcall/cmd/internal/daemon/statedir"
@@ -210,10 +211,10 @@ func TestLeavingTopLevelIsNotLoggedAsRemoval(t *testing.T) {
 
 // `systemctl status` shows whether the view is valid.
 func TestStatusFollowsTheLease(t *testing.T) {
-	readers, err := publish.NewPublisher(make([]byte, 1<<16))
+	publisher, err := publish.NewPublisher(make([]byte, 1<<16))
 	must.Do(t, err)
 	a := &viewPublisher{
-		log: zerolog.Nop(), publisher: readers, state: &snapshot.State{},
+		log: zerolog.Nop(), publisher: publisher, watchers: readers.NewWaker(), state: &snapshot.State{},
 		notifier: newNotifier(), hooks: hooks.New(hooks.Options{}), summary: "epoch 7",
 	}
 	for _, step := range []struct {

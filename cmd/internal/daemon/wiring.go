@@ -13,6 +13,7 @@ import (
 	"rollcall/cmd/internal/daemon/history"
 	"rollcall/cmd/internal/daemon/hooks"
 	"rollcall/cmd/internal/daemon/maintenance"
+	"rollcall/cmd/internal/daemon/readers"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/daemon/survey"
@@ -38,6 +39,8 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bo
 	if err != nil {
 		return nil, err
 	}
+	watchers := readers.NewWaker()
+	publisher.OnPublish = watchers.Wake
 	sender := newSender(p, log)
 	state := &snapshot.State{Config: p.cfg, Register: page.read, Now: plane.Now}
 	surveyor := &survey.Survey{
@@ -51,6 +54,7 @@ func newDaemon(ctx context.Context, services *errgroup.Group, p *plan, locked bo
 			log:       log,
 			state:     state,
 			publisher: publisher,
+			watchers:  watchers,
 			notifier:  newNotifier(),
 			unlisted:  p.control.Unlisted,
 			records:   history.New(surveyor, sender, log),

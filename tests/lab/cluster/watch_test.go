@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/cmd/testbridge"
 	"rollcall/tests/must"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -15,8 +16,8 @@ import (
 
 // fakeDaemon serves the view and the events that a test sets.
 type fakeDaemon struct {
-	publish.Source // Source is nil, because the tests call no other method.
-	publish.Signal
+	testbridge.APISource // Source is nil, because the tests call no other method.
+	testbridge.Signal
 	mu     sync.Mutex
 	view   publish.Document
 	events []publish.EventDocument
@@ -28,7 +29,10 @@ func (d *fakeDaemon) Events(since uint64) []publish.EventDocument {
 	defer d.mu.Unlock()
 	return d.events[min(since, uint64(len(d.events))):]
 }
-func (d *fakeDaemon) Changed() <-chan struct{} { return d.Signal.Changed() }
+func (d *fakeDaemon) Refresh(context.Context)                        {}
+func (d *fakeDaemon) Explain(context.Context, uint64)                {}
+func (d *fakeDaemon) Inquiring(context.Context) testbridge.APISource { return d }
+func (d *fakeDaemon) Changed() <-chan struct{}                       { return d.Signal.Changed() }
 
 func (d *fakeDaemon) publish(v publish.Document, events ...publish.EventDocument) {
 	d.mu.Lock()
@@ -44,12 +48,12 @@ func (d *fakeDaemon) publish(v publish.Document, events ...publish.EventDocument
 // serve serves the fake daemon on the node's socket until ctx is done.
 func (d *fakeDaemon) serve(ctx context.Context, t *testing.T, n *Node) (done chan struct{}) {
 	t.Helper()
-	l, err := publish.Listen(n.Socket())
+	l, err := testbridge.ListenUnix(n.Socket())
 	must.Do(t, err)
 	done = make(chan struct{})
 	go func() {
 		defer close(done)
-		(&publish.Server{Source: d}).Serve(ctx, l)
+		(&testbridge.APIServer{Source: d}).Serve(ctx, l)
 	}()
 	return done
 }

@@ -16,12 +16,12 @@ import (
 
 // Cluster is a fake cluster. It answers the status page's API requests with the same documents as a daemon.
 type Cluster struct {
-	publish.Source // Source is nil, because the page calls no other method.
+	testbridge.APISource // Source is nil, because the page calls no other method.
 
 	name   string
 	groups []Group
 
-	changed  publish.Signal
+	changed  testbridge.Signal
 	mu       sync.Mutex
 	epoch    uint64
 	at       time.Time // at is the time at which the epoch began.
@@ -65,7 +65,7 @@ func NewCluster(name string, groups []Group) *Cluster {
 // Handler serves the status page and the API, as a daemon does.
 func (c *Cluster) Handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /v1/", &publish.Server{Source: c})
+	mux.Handle("GET /v1/", &testbridge.APIServer{Source: c})
 	mux.Handle("GET /", testbridge.StatusPageHandler())
 	return mux
 }
@@ -98,8 +98,8 @@ func (c *Cluster) Set(state view.State, why string, nodes ...string) {
 
 func inView(s view.State) bool { return s == view.Alive || s == view.Stale || s == view.Suspect }
 
-// Expect marks a node as expected to be down for an hour.
-func (c *Cluster) Expect(node, why string) {
+// Announce marks a node as expected to be down for an hour.
+func (c *Cluster) Announce(node, why string) {
 	c.change(func() {
 		c.named[node].Expected = &publish.Expected{Until: time.Now().Add(time.Hour), Why: why, By: "root@" + node}
 	})
@@ -113,10 +113,16 @@ func (c *Cluster) SetFindings(findings ...publish.Finding) {
 // Cut sets whether the serving node has lost its lease.
 func (c *Cluster) Cut(cut bool) { c.change(func() { c.valid = !cut }) }
 
-// Changed implements publish.Source.
+// Refresh implements testbridge.APISource.
+func (*Cluster) Refresh(context.Context) {}
+
+// Inquiring implements testbridge.APISource.
+func (c *Cluster) Inquiring(context.Context) testbridge.APISource { return c }
+
+// Changed implements testbridge.APISource.
 func (c *Cluster) Changed() <-chan struct{} { return c.changed.Changed() }
 
-// View implements publish.Source.
+// View implements testbridge.APISource.
 func (c *Cluster) View() publish.Document {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -144,7 +150,7 @@ func (c *Cluster) View() publish.Document {
 	return d
 }
 
-// Tree implements publish.Source.
+// Tree implements testbridge.APISource.
 func (c *Cluster) Tree(context.Context) publish.TreeDocument {
 	d := c.View()
 	var branches []publish.TreeBranch
@@ -154,7 +160,7 @@ func (c *Cluster) Tree(context.Context) publish.TreeDocument {
 	return publish.NewTree(&d, branches, publish.Structure{})
 }
 
-// Node implements publish.Source.
+// Node implements testbridge.APISource.
 func (c *Cluster) Node(_ context.Context, name string) (publish.NodeDocument, bool) {
 	d := c.View()
 	i := slices.IndexFunc(d.Members, func(m publish.Member) bool { return m.Name == name })

@@ -93,7 +93,7 @@ func TestNamesAreEscaped(t *testing.T) {
 	const hostile = `<img src=x onerror="document.title='taken'">`
 	c := NewCluster(hostile, []Group{{Name: hostile, Nodes: []string{"cn1", "cn2" + hostile}}})
 	c.Set(view.Planned, hostile, "cn2"+hostile)
-	c.Expect("cn2"+hostile, hostile)
+	c.Announce("cn2"+hostile, hostile)
 	at, _ := serve(t, c.Handler(), "")
 	b := open(t, at, 1280, 800)
 	b.waitForText("#view", hostile)

@@ -1,9 +1,10 @@
 // Package api implements the daemon's API and its Prometheus metrics, on the Unix socket and over HTTP. Package publish
-// defines the routes and the documents; this package fills the documents in.
+// defines the documents, and package apiserver has the routes and checks the requests. This package fills the documents
+// in.
 //
 // It reads the state that the event loop has published (package snapshot), and uses the packages history, maintenance
 // and survey. Its only other access to the daemon is the Daemon interface. VMs and the search for sick nodes add their
-// handlers, status and metrics through a part.Registry. Read api.go first, and then view.go. inquiry.go adds what
+// routes, status and metrics through a part.Registry. Read api.go first, and then view.go. inquiry.go adds what
 // only other groups know.
 package api
 
@@ -30,7 +31,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// Source implements publish.Source. It answers from the state that the event loop published last, and reads the
+// Source implements apiserver.Source. It answers from the state that the event loop published last, and reads the
 // kernel's register for values that must be current, such as the lease. It waits for the loop only to execute a command
 // or to refresh stale state.
 type Source struct {
@@ -43,16 +44,14 @@ type Source struct {
 	Sender      *rpc.Sender // Sender carries the queries to other groups. It is nil if the daemon cannot start.
 
 	cache statesCache
-	// overdue is the last view whose successor was not installed before the timeout of Look.
+	// overdue is the last view whose successor was not installed before the timeout of Refresh.
 	overdue atomic.Pointer[view.ClusterView]
 }
 
-// publish.Server finds the parts' handlers by type assertions, which would fail silently if a name became ambiguous.
-var (
-	_ part.VMHandlers  = (*Source)(nil)
-	_ publish.Finder   = (*Source)(nil)
-	_ publish.Inquirer = (*Source)(nil)
-)
+// PartState returns what the parts may read.
+func (s *Source) PartState() part.State {
+	return part.State{Survey: s.Survey, HasValidView: s.HasValidView}
+}
 
 // Daemon is the part of the daemon that the API may call.
 type Daemon interface {
@@ -98,7 +97,7 @@ type Waiting struct {
 
 // NewWaiting returns the API of a daemon that has been waiting to start since the given time. The argument what
 // describes the missing prerequisite, and code is its machine-readable form.
-func NewWaiting(cfg *config.Config, what, code string, since time.Time) *Waiting {
+func NewWaiting(cfg *config.Config, what, code string, since time.Time, parts ...part.Part) *Waiting {
 	state := &snapshot.State{Config: cfg, Register: func() rules.Register { return rules.Register{} }, Now: plane.Now}
 	state.SetHost(&snapshot.Host{Status: protocol.HostStatus{Group: protocol.Status{Role: "absent", Awaiting: what}}})
 	surveyor := &survey.Survey{State: state}
@@ -106,7 +105,11 @@ func NewWaiting(cfg *config.Config, what, code string, since time.Time) *Waiting
 		Survey: surveyor, Records: &history.Records{Survey: surveyor},
 		Maintenance: &maintenance.Store{}, Instruments: NewInstruments(), Daemon: &idle{started: time.Now()},
 	}
-	return &Waiting{Source: s, what: what, code: code, since: since}
+	w := &Waiting{Source: s, what: what, code: code, since: since}
+	for _, p := range parts {
+		p.PlugWaiting(&s.Registry, s.PartState(), w.refusal())
+	}
+	return w
 }
 
 // Serve handles requests until ctx ends.
@@ -114,23 +117,20 @@ func (w *Waiting) Serve(ctx context.Context, socket net.Listener) error {
 	return w.serve(ctx, socket, w)
 }
 
-// Status implements publish.Source.
+// Status implements apiserver.Source.
 func (w *Waiting) Status(ctx context.Context) publish.StatusDocument {
 	d := w.Source.Status(ctx)
 	d.AwaitingCode, d.AwaitingSince = w.code, w.since
 	return d
 }
 
-// Do implements publish.Source.
+// Do implements apiserver.Source.
 func (w *Waiting) Do(context.Context, publish.Order) error { return w.refusal() }
 
-// Expect implements publish.Expecter.
+// Expect implements apiserver.Source.
 func (w *Waiting) Expect(context.Context, publish.Expectation) ([]string, error) {
 	return nil, w.refusal()
 }
-
-// ChangeDisk implements publish.DiskManager.
-func (w *Waiting) ChangeDisk(context.Context, publish.DiskRequest) error { return w.refusal() }
 
 func (w *Waiting) refusal() error { return fmt.Errorf("%w: %s", errIdle, w.what) }
 

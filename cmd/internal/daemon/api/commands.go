@@ -12,7 +12,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// Do implements publish.Source.
+// Do implements apiserver.Source.
 func (s *Source) Do(ctx context.Context, o publish.Order) error {
 	switch o.Verb {
 	case publish.ReloadKeys:

@@ -114,7 +114,7 @@ func TestRequestWaitsForNewView(t *testing.T) {
 		t.Error("the loop was woken although the state is current")
 		return errors.New("too busy")
 	}
-	s.Look(t.Context())
+	s.Refresh(t.Context())
 
 	next := *old.Flat()
 	next.Epoch++
@@ -130,7 +130,7 @@ func TestRequestWaitsForNewView(t *testing.T) {
 		})
 		return nil
 	}
-	s.Look(t.Context())
+	s.Refresh(t.Context())
 	if d := s.View(); !d.Valid || d.Epoch != next.Epoch {
 		t.Errorf("epoch %d, valid: %v", d.Epoch, d.Valid)
 	}
@@ -138,7 +138,7 @@ func TestRequestWaitsForNewView(t *testing.T) {
 	r.Committed.Seq++ // This view never arrives.
 	daemon.onOrder = func(protocol.HostInput) error { return errors.New("too busy") }
 	began := time.Now()
-	s.Look(t.Context())
+	s.Refresh(t.Context())
 	if took := time.Since(began); took < refreshTimeout || s.View().Valid {
 		t.Errorf("gave up after %v", took)
 	}
@@ -147,7 +147,7 @@ func TestRequestWaitsForNewView(t *testing.T) {
 		t.Error("the loop was woken although there is no view to wait for")
 		return errors.New("too busy")
 	}
-	s.Look(t.Context())
+	s.Refresh(t.Context())
 }
 
 // A request to a daemon that has just started waits until the daemon has loaded the kernel's state, instead of showing
@@ -167,7 +167,7 @@ func TestRequestWaitsForStartingDaemon(t *testing.T) {
 		})
 		return nil
 	}
-	s.Look(t.Context())
+	s.Refresh(t.Context())
 	if got := states(s.View()); got != "cn001:alive cn002:stale cn003:suspect cn004:joining cn005:left cn006:absent" {
 		t.Errorf("got %s", got)
 	}

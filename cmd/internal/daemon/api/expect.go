@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"rollcall/cmd/internal/daemon/apiserver"
 	"rollcall/cmd/internal/daemon/maintenance"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/rpc"
@@ -36,7 +37,7 @@ func (s *Source) markAnnounced(d *publish.Document) {
 	}
 }
 
-// Expected implements publish.Expecter.
+// Expected implements apiserver.Source.
 func (s *Source) Expected() (list []publish.ExpectedNodes) {
 	announcements, now := s.Maintenance.Snapshot(), time.Now()
 	for _, announced := range []maintenance.Announcements{announcements.Down, announcements.Outages} {
@@ -58,7 +59,7 @@ func (s *Source) Expected() (list []publish.ExpectedNodes) {
 // unlimited is the duration of an announcement that lasts until its nodes are back.
 const unlimited = 100 * 365 * 24 * time.Hour
 
-// Expect implements publish.Expecter.
+// Expect implements apiserver.Source.
 func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []string, err error) {
 	if o.UntilBack {
 		o.For = unlimited
@@ -80,7 +81,8 @@ func (s *Source) Expect(ctx context.Context, o publish.Expectation) (warnings []
 	if ctx.Err() != nil { // The caller has been told that the request failed, and the checks above may be incomplete.
 		return nil, fmt.Errorf("prepare the announcement: %w", ctx.Err())
 	}
-	if err := s.Maintenance.Merge(s.announcement(&o, announcements, now)); err != nil {
+	user := apiserver.PeerOf(ctx).UserName()
+	if err := s.Maintenance.Merge(s.announcement(&o, user, announcements, now)); err != nil {
 		return nil, err
 	}
 	all := s.Maintenance.All()
@@ -125,8 +127,8 @@ func (s *Source) awaitMembers(ctx context.Context, nodes []string) {
 	}
 }
 
-// announcement converts a request into the record that daemons exchange.
-func (s *Source) announcement(o *publish.Expectation, announcements *maintenance.Snapshot, now time.Time) *rpc.Announcements {
+// announcement converts a user's request into the record that daemons exchange.
+func (s *Source) announcement(o *publish.Expectation, user string, announcements *maintenance.Snapshot, now time.Time) *rpc.Announcements {
 	at := now.Truncate(time.Millisecond)
 	if !at.After(announcements.LastAnnounced) { // The last announcement came from a node whose clock is ahead.
 		at = announcements.LastAnnounced.Add(time.Millisecond)
@@ -134,7 +136,7 @@ func (s *Source) announcement(o *publish.Expectation, announcements *maintenance
 	until := now.Add(o.For).Truncate(time.Millisecond)
 	entry := rpc.Announcement{
 		Nodes:    hostlist.Fold(o.Nodes),
-		Expected: publish.Expected{Until: until, Why: o.Why, By: o.By.UserName() + "@" + s.Config.Node, At: at, Outage: o.Outage},
+		Expected: publish.Expected{Until: until, Why: o.Why, By: user + "@" + s.Config.Node, At: at, Outage: o.Outage},
 		Forget:   until,
 	}
 	if o.UntilBack { // checkQuorum has made sure that there is a view.

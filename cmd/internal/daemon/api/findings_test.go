@@ -16,7 +16,7 @@ import (
 func TestUnknownFindingsDifferFromNone(t *testing.T) {
 	s, _, _ := newSource()
 	for _, isKnown := range []bool{false, true} {
-		for _, document := range []any{s.View(), s.Findings()} {
+		for _, document := range []any{s.View(), reporterOf(s).Findings()} {
 			text, err := json.Marshal(document)
 			must.Do(t, err)
 			if strings.Contains(string(text), `"findings":[]`) != isKnown || strings.Contains(string(text), `"findings":null`) {
@@ -76,7 +76,7 @@ func TestLeaderWithoutTCPMakesFindingsOutdated(t *testing.T) {
 		s.SetFindings([]publish.Finding{{Code: publish.CodeNoTCP, Scope: publish.ScopeNode, Nodes: []string{node}}}, 0)
 		d := s.Status(t.Context())
 		warns := strings.Contains(strings.Join(d.Warnings, ""), "travel through "+node)
-		if got := s.Findings().BlockedBy; got != want || warns != (want != "") || d.FindingsUnknown != warns {
+		if got := reporterOf(s).Findings().BlockedBy; got != want || warns != (want != "") || d.FindingsUnknown != warns {
 			t.Errorf("%s: blocked by %q, unknown %t, warnings %q", node, got, d.FindingsUnknown, d.Warnings)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// Group implements publish.Source.
+// Group implements apiserver.Source.
 func (s *Source) Group(ctx context.Context, nameOrNumber string) (publish.GroupDocument, error) {
 	g, err := s.findGroup(nameOrNumber)
 	if err != nil {
@@ -164,7 +164,7 @@ const nodeEventsMax = 16
 // selfEventKinds lists the kinds of event that concern the recording node itself, and therefore name no node.
 var selfEventKinds = []string{protocol.EventRemoved.String(), protocol.EventLost.String(), protocol.EventLeft.String(), protocol.EventRefused.String()}
 
-// Node implements publish.Source.
+// Node implements apiserver.Source.
 func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, bool) {
 	if name == "" {
 		name = s.Config.Node

@@ -96,7 +96,7 @@ func (s *Source) GroupRoutes() []rpc.Route {
 	return []rpc.Route{
 		statesQuery.route(s), slotsQuery.route(s), nodeQuery.route(s), readmitQuery.route(s),
 		allStatesQuery.Route(func(ctx context.Context, _ rpc.None) (*groupStates, error) {
-			if s.Look(ctx); !s.knowsAllLeaders() || !s.HasValidView() {
+			if s.Refresh(ctx); !s.knowsAllLeaders() || !s.HasValidView() {
 				return nil, errors.New("this node is not a member of the top level with a valid view")
 			}
 			return s.recentStates(), nil
@@ -144,7 +144,7 @@ func (q *groupQuery[D]) askDirectly(ctx context.Context, s *Source, group uint16
 
 // answerHere answers for this node's group. It fails without a lease, because the group may have continued meanwhile.
 func (q *groupQuery[D]) answerHere(ctx context.Context, s *Source, a subject) (*D, error) {
-	s.Look(ctx)
+	s.Refresh(ctx)
 	if r := s.Register(); a.group != s.Config.OwnGroup().ID || !r.Leased(s.Now()) {
 		return nil, fmt.Errorf("%s has no lease from %s", s.Config.Node, s.label(a.group))
 	}

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/internal/daemon/apiserver"
 	"rollcall/cmd/internal/daemon/statuspage"
 	"rollcall/view/publish"
 )
@@ -32,20 +33,20 @@ func (s *Source) Serve(ctx context.Context, socket net.Listener) error {
 	return s.serve(ctx, socket, s)
 }
 
-// serve is Serve with a separate publish.Source, which lets Waiting override some methods of s.
-func (s *Source) serve(ctx context.Context, socket net.Listener, api publish.Source) error {
+// serve is Serve with a separate apiserver.Source, which lets Waiting override some methods of s.
+func (s *Source) serve(ctx context.Context, socket net.Listener, api apiserver.Source) error {
 	var others sync.WaitGroup
 	defer others.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	metrics := metricsHandler(s)
 	others.Go(func() { s.serveHTTP(ctx, api, metrics) })
-	return (&publish.Server{Source: api, Metrics: metrics, ConsoleGroup: s.Config.Virtual.Consoles}).Serve(ctx, socket)
+	return (&apiserver.Server{Source: api, Routes: s.API, Metrics: metrics}).Serve(ctx, socket)
 }
 
 // serveHTTP serves read-only requests on the configured address, without authentication, until ctx ends. Membership
 // does not depend on it, so a failure only causes a warning and a retry.
-func (s *Source) serveHTTP(ctx context.Context, api publish.Source, metrics http.Handler) {
+func (s *Source) serveHTTP(ctx context.Context, api apiserver.Source, metrics http.Handler) {
 	if s.Config.HTTP == "" {
 		return
 	}
@@ -53,7 +54,7 @@ func (s *Source) serveHTTP(ctx context.Context, api publish.Source, metrics http
 		l, err := listenFreeBind(ctx, s.Config.HTTP)
 		if err == nil {
 			s.Daemon.SetHTTPWarning("")
-			err = publish.Serve(ctx, publish.Limited(l, httpConnections), httpRoutes(api, metrics))
+			err = apiserver.Serve(ctx, apiserver.Limited(l, httpConnections), httpRoutes(api, s.API, metrics))
 		}
 		if ctx.Err() != nil {
 			return
@@ -82,10 +83,11 @@ func listenFreeBind(ctx context.Context, address string) (net.Listener, error) {
 }
 
 // httpRoutes returns the handler for the HTTP address. It accepts no commands.
-func httpRoutes(api publish.Source, metrics http.Handler) http.Handler {
+func httpRoutes(api apiserver.Source, ofParts []apiserver.Route, metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
-	questions := compressed(&publish.Server{Source: api})
-	for _, path := range publish.PublicPaths() {
+	server := &apiserver.Server{Source: api, Routes: ofParts}
+	questions := compressed(server)
+	for _, path := range server.PublicPaths() {
 		mux.Handle(path, questions)
 	}
 	mux.HandleFunc("/v1/", notOverHTTP)
@@ -95,7 +97,7 @@ func httpRoutes(api publish.Source, metrics http.Handler) http.Handler {
 	mux.Handle("GET /{file}", page)
 
 	answers := throttled(httpRequests, mux)
-	watching := &publish.Server{Source: newSharedSource(api)}
+	watching := &apiserver.Server{Source: newSharedSource(api)}
 	lines := http.NewServeMux()
 	lines.Handle("/v1/watch", compressed(watching))
 	// Not compressed, because events are short and the first may take a long time.
@@ -191,7 +193,7 @@ func limitConcurrency(n int, h http.Handler) http.Handler {
 
 // sharedSource builds one view document for all concurrent watchers, and pauses before it builds the next.
 type sharedSource struct {
-	publish.Source
+	apiserver.Source
 
 	lock  chan struct{} // a mutex that guards the following fields
 	view  publish.Document
@@ -199,19 +201,22 @@ type sharedSource struct {
 	pause time.Duration
 }
 
-func newSharedSource(s publish.Source) *sharedSource {
+func newSharedSource(s apiserver.Source) *sharedSource {
 	return &sharedSource{Source: s, lock: make(chan struct{}, 1)}
 }
 
-// Inquiring implements publish.Inquirer. The inquiry builds on the shared document.
-func (s *sharedSource) Inquiring(ctx context.Context) publish.Source {
+// Refresh implements apiserver.Source. It does nothing, because View refreshes the state once for all watchers.
+func (*sharedSource) Refresh(context.Context) {}
+
+// Inquiring implements apiserver.Source. The inquiry builds on the shared document.
+func (s *sharedSource) Inquiring(ctx context.Context) apiserver.Source {
 	if daemon, ok := s.Source.(*Source); ok { // A daemon that is waiting to start knows no groups.
 		return &inquiry{Source: s, daemon: daemon, request: ctx}
 	}
 	return s
 }
 
-// View implements publish.Source. It waits for the pause to end, and never returns a document that is older than the
+// View implements apiserver.Source. It waits for the pause to end, and never returns a document that is older than the
 // call.
 func (s *sharedSource) View() publish.Document {
 	calledAt := time.Now()
@@ -222,9 +227,7 @@ func (s *sharedSource) View() publish.Document {
 	}
 	time.Sleep(s.pause - time.Since(s.began))
 	s.began = time.Now()
-	if l, ok := s.Source.(publish.Looker); ok {
-		l.Look(context.Background())
-	}
+	s.Source.Refresh(context.Background())
 	s.view = s.Source.View()
 	s.pause = time.Since(s.began) + pauseAfter(s.began)
 	return s.view

@@ -21,7 +21,9 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/apiserver"
 	"rollcall/cmd/internal/daemon/snapshot/snapshottest"
+	"rollcall/cmd/internal/daemon/unixsock"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -38,16 +40,18 @@ func TestHTTPListensOnMissingAddress(t *testing.T) {
 // The HTTP address allows reading but no commands.
 func TestHTTPRoutes(t *testing.T) {
 	s := waitingFor(&config.Config{Node: "n1", Cluster: "solo"}, "its address")
-	at := httptest.NewServer(httpRoutes(s, metricsHandler(s.Source)))
+	at := httptest.NewServer(httpRoutes(s, s.API, metricsHandler(s.Source)))
 	t.Cleanup(at.Close)
 	for request, want := range map[string]int{
-		"GET /":          http.StatusOK,
-		"GET /metrics":   http.StatusOK,
-		"GET /v1/view":   http.StatusOK,
-		"GET /v1/status": http.StatusOK,
-		"POST /v1/view":  http.StatusMethodNotAllowed,
-		"POST /v1/leave": http.StatusNotFound,
-		"GET /v1/verify": http.StatusNotFound,
+		"GET /":            http.StatusOK,
+		"GET /metrics":     http.StatusOK,
+		"GET /v1/view":     http.StatusOK,
+		"GET /v1/status":   http.StatusOK,
+		"GET /v1/findings": http.StatusOK,
+		"GET /v1/virtual":  http.StatusNotFound,
+		"POST /v1/view":    http.StatusMethodNotAllowed,
+		"POST /v1/leave":   http.StatusNotFound,
+		"GET /v1/verify":   http.StatusNotFound,
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		r, err := http.NewRequestWithContext(t.Context(), method, at.URL+path, nil)
@@ -87,6 +91,8 @@ func TestHTTPAddressInUse(t *testing.T) {
 	<-served
 }
 
+func (*slowSource) Refresh(context.Context) {}
+
 func (s *slowSource) View() publish.Document {
 	s.views++
 	n := s.views
@@ -113,7 +119,7 @@ func TestLargeAnswersAreCompressed(t *testing.T) {
 	for n := range 1000 {
 		s.Config.Groups[0].Nodes = append(s.Config.Groups[0].Nodes, fmt.Sprintf("cn%05d", n+1))
 	}
-	at := httptest.NewServer(httpRoutes(s, metricsHandler(s.Source)))
+	at := httptest.NewServer(httpRoutes(s, s.API, metricsHandler(s.Source)))
 	t.Cleanup(at.Close)
 	for _, path := range []string{"/v1/view", "/v1/tree", "/v1/watch", "/v1/watch?changes=1"} {
 		answer := getRaw(t, at.URL+path)
@@ -221,7 +227,7 @@ func TestThrottlingLimitsCPUShare(t *testing.T) {
 
 // slowSource takes 100 ms to build a view.
 type slowSource struct {
-	publish.Source
+	apiserver.Source
 	views int
 }
 
@@ -255,7 +261,7 @@ func TestWaitingDaemonAnswersEveryRequest(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "api")
 	state.Config.Socket, state.Config.Virtual = socket, config.Virtual{Hosts: []string{"cn001", "cn002"}, Dir: t.TempDir()}
 	w, ctx := waitingFor(state.Config, "its address"), t.Context()
-	l, err := publish.Listen(socket)
+	l, err := unixsock.Listen(socket)
 	must.Do(t, err)
 	var served sync.WaitGroup
 	served.Go(func() { _ = w.Serve(ctx, l) })
@@ -264,6 +270,10 @@ func TestWaitingDaemonAnswersEveryRequest(t *testing.T) {
 	_, err = c.Expect(ctx, publish.Expectation{Nodes: []string{"cn002"}, For: time.Hour, Why: "new cable", Outage: true})
 	if err == nil || os.Geteuid() == 0 && !strings.Contains(err.Error(), "waiting to start: its address") {
 		t.Errorf("expect: %v", err)
+	}
+	err = c.ChangeDisk(ctx, publish.DiskRequest{Kind: "delete", Host: "cn002", Disk: "vm1.1"})
+	if err == nil || os.Geteuid() == 0 && !strings.Contains(err.Error(), "waiting to start: its address") {
+		t.Errorf("disk: %v", err)
 	}
 	errorOf := func(_ any, err error) error { return err }
 	for request, err := range map[string]error{
@@ -280,7 +290,6 @@ func TestWaitingDaemonAnswersEveryRequest(t *testing.T) {
 		"virtual":  errorOf(c.Virtual(ctx)),
 		"console":  errorOf(c.Console(ctx, "vm1")),
 		"disks":    errorOf(c.RetainedDisks(ctx)),
-		"disk":     c.ChangeDisk(ctx, publish.DiskRequest{Kind: "delete", Host: "cn002", Disk: "vm1.1"}),
 		"stop":     c.Provide(ctx, publish.VirtualOrder{Kind: "stop", Names: "vm1"}),
 		"report":   c.Report(ctx, nil),
 		"storage":  c.ReportStorage(ctx, publish.StorageReport{}),

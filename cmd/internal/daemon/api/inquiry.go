@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rollcall/cmd/internal/daemon/apiserver"
 	"rollcall/control/protocol"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -19,7 +20,7 @@ const inquiryInterval = time.Second
 // inquiry serves one request with ask=1. It adds to the daemon's own documents what only the groups know. The groups
 // change neither the members of a view nor its hash.
 type inquiry struct {
-	publish.Source // Source supplies the daemon's own documents.
+	apiserver.Source // Source supplies the daemon's own documents.
 
 	daemon  *Source
 	request context.Context
@@ -28,16 +29,9 @@ type inquiry struct {
 	states                atomic.Pointer[groupStates] // states is nil while this node has no valid view.
 }
 
-// Inquiring implements publish.Inquirer.
-func (s *Source) Inquiring(ctx context.Context) publish.Source {
+// Inquiring implements apiserver.Source.
+func (s *Source) Inquiring(ctx context.Context) apiserver.Source {
 	return &inquiry{Source: s, daemon: s, request: ctx}
-}
-
-// Look implements publish.Looker.
-func (q *inquiry) Look(ctx context.Context) {
-	if l, ok := q.Source.(publish.Looker); ok {
-		l.Look(ctx)
-	}
 }
 
 // refresh asks the groups for their states, and reports whether these have changed.
@@ -49,7 +43,7 @@ func (q *inquiry) refresh() bool {
 	return !reflect.DeepEqual(q.states.Swap(states), states)
 }
 
-// Changed implements publish.Source. Only a stream calls it, so it starts to poll the groups. A new view therefore
+// Changed implements apiserver.Source. Only a stream calls it, so it starts to poll the groups. A new view therefore
 // waits for a silent group only if it adds a group.
 func (q *inquiry) Changed() <-chan struct{} {
 	q.polling.Do(func() { go q.poll() })
@@ -69,7 +63,7 @@ func (q *inquiry) poll() {
 	}
 }
 
-// View implements publish.Source. It waits for the groups only if one of them has not been asked yet.
+// View implements apiserver.Source. It waits for the groups only if one of them has not been asked yet.
 func (q *inquiry) View() publish.Document {
 	q.firstAnswers.Do(func() { q.refresh() })
 	d := q.Source.View()
@@ -118,7 +112,7 @@ func (q *inquiry) adoptState(m, report *publish.Member) {
 	}
 }
 
-// Tree implements publish.Source.
+// Tree implements apiserver.Source.
 func (q *inquiry) Tree(ctx context.Context) publish.TreeDocument {
 	return q.daemon.treeOf(ctx, q.View())
 }
@@ -129,7 +123,7 @@ func (q *inquiry) canAsk(group uint16) bool {
 	return l.valid && in.Cluster.Group(group) != nil
 }
 
-// Group implements publish.Source.
+// Group implements apiserver.Source.
 func (q *inquiry) Group(ctx context.Context, nameOrNumber string) (publish.GroupDocument, error) {
 	d, err := q.daemon.Group(ctx, nameOrNumber)
 	if err != nil || !q.canAsk(d.Group) {
@@ -164,7 +158,7 @@ func (q *inquiry) copyStates(group uint16, entries []publish.GroupEntry) {
 	}
 }
 
-// Node implements publish.Source.
+// Node implements apiserver.Source.
 func (q *inquiry) Node(ctx context.Context, name string) (publish.NodeDocument, bool) {
 	d, found := q.daemon.Node(ctx, name)
 	if !found || d.Own != nil || !q.canAsk(d.Group) {

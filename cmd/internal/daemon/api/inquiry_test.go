@@ -19,6 +19,7 @@ import (
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/cmd/internal/daemon/unixsock"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/control/protocol"
 	"rollcall/control/rules"
@@ -158,7 +159,7 @@ func (s *site) serve(l net.Listener, server *rpc.Server, routes []rpc.Route) {
 // clientOf serves the API of a daemon on a Unix socket.
 func (s *site) clientOf(source *Source) *publish.Client {
 	socket := filepath.Join(s.t.TempDir(), "socket")
-	l, err := publish.Listen(socket)
+	l, err := unixsock.Listen(socket)
 	must.Do(s.t, err)
 	var served sync.WaitGroup
 	served.Go(func() { _ = source.Serve(s.t.Context(), l) }) // The tests notice a server that does not answer.

@@ -30,7 +30,7 @@ func metricsHandler(s *Source) http.Handler {
 	ours.MustRegister(s.Instruments.all()...)
 	answer := promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4, DisableCompression: true})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s.Look(r.Context())
+		s.Refresh(r.Context())
 		answer.ServeHTTP(w, r)
 	})
 }

@@ -68,11 +68,11 @@ func busyLeader(t *testing.T) *Source {
 	}}
 	s.Host().Members[0].RTTNS = 150_000
 	for _, passed := range []uint64{5, 7, 1} { // The counter drops because the VM restarted.
-		if err := s.Report([]publish.MachineReport{{ID: 8, Frames: map[string]uint64{"passed": passed, "strange": 2}}}); err != nil {
+		if err := hostingOf(s).Report([]publish.MachineReport{{ID: 8, Frames: map[string]uint64{"passed": passed, "strange": 2}}}); err != nil {
 			t.Error(err)
 		}
 	}
-	s.ReportStorage(publish.StorageReport{})
+	hostingOf(s).ReportStorage(publish.StorageReport{})
 	s.Host().Status.Group.LostRails[1] = rules.Of(2)
 	s.Maintenance = planned(s.Survey, "cn002")
 	s.Instruments.ObserveFindings(s.SetFindings([]publish.Finding{
@@ -165,7 +165,7 @@ func TestRootReportsGroupsWithoutLeader(t *testing.T) {
 // A VM is reported by its assigned host, or by the root if it has none.
 func TestVMsAreReportedOnce(t *testing.T) {
 	s := vmHostSource(t)
-	must.Do(t, s.Report([]publish.MachineReport{{ID: 1, State: publish.MachineRuns}}))
+	must.Do(t, hostingOf(s).Report([]publish.MachineReport{{ID: 1, State: publish.MachineRuns}}))
 	table := *hostingOf(s).Table()
 	table.Clusters = slices.Clone(table.Clusters)
 	c := &table.Clusters[0]

@@ -23,12 +23,12 @@ func (s *Source) HasValidView() bool {
 }
 
 // currentView returns the installed view, which may be nil, and its lease. Every document that reports validity must
-// take both from here, because the kernel can learn of a newer view at any time after the request's call of Look.
+// take both from here, because the kernel can learn of a newer view at any time after the request's call of Refresh.
 // currentView then waits for that view, unless a wait for it has already timed out.
 func (s *Source) currentView() (in *snapshot.View, l lease) {
 	ctx, cancel := context.WithTimeout(context.Background(), refreshTimeout)
 	defer cancel()
-	for ; ; s.Look(ctx) {
+	for ; ; s.Refresh(ctx) {
 		if in = s.Installed(); in == nil {
 			return nil, lease{}
 		}
@@ -41,9 +41,9 @@ func (s *Source) currentView() (in *snapshot.View, l lease) {
 	}
 }
 
-// Look implements publish.Looker. It wakes the event loop if the published state is stale. If the kernel already knows
-// of a newer view, Look also waits for the loop to install it, because the older one is no longer valid.
-func (s *Source) Look(ctx context.Context) {
+// Refresh implements apiserver.Source. It wakes the event loop if the published state is stale. If the kernel already knows
+// of a newer view, Refresh also waits for the loop to install it, because the older one is no longer valid.
+func (s *Source) Refresh(ctx context.Context) {
 	host, timeout := s.Host(), refreshTimeout
 	switch {
 	case s.Stuck.Text() != "": // The loop may be blocked, so use the short timeout.

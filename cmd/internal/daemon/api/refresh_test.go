@@ -16,7 +16,7 @@ var validityOf = map[string]func(*testing.T, *Source) bool{
 	"view":     func(_ *testing.T, s *Source) bool { return s.View().Valid },
 	"tree":     func(t *testing.T, s *Source) bool { return s.Tree(t.Context()).Valid },
 	"status":   func(t *testing.T, s *Source) bool { return s.Status(t.Context()).Valid },
-	"findings": func(_ *testing.T, s *Source) bool { return s.Findings().Valid },
+	"findings": func(_ *testing.T, s *Source) bool { return reporterOf(s).Findings().Valid },
 }
 
 // A heartbeat may announce a new view between a request's refresh and the building of its document.
@@ -30,7 +30,7 @@ func TestDocumentWaitsForViewDecidedAfterRefresh(t *testing.T) {
 			s.Install(snapshot.NewView(&view.ClusterView{Cluster: next.Cluster, Instance: next.Instance, Top: view.Leaf(&next)}).After(old))
 			return nil
 		}
-		s.Look(t.Context())
+		s.Refresh(t.Context())
 		r.Committed.Seq = next.Epoch
 		if !isValid(t, s) {
 			t.Errorf("the %s document reports an invalid view during a view change", name)
@@ -48,7 +48,7 @@ func TestRequestWaitsOnceForMissingView(t *testing.T) {
 				r.Committed.Seq++
 				began := time.Now()
 				if isRefreshed {
-					s.Look(t.Context())
+					s.Refresh(t.Context())
 				}
 				if valid := isValid(t, s); valid || time.Since(began) != refreshTimeout {
 					t.Errorf("the %s document reports valid = %v after %v, want false after %v", name, valid, time.Since(began), refreshTimeout)

@@ -26,7 +26,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// Status implements publish.Source.
+// Status implements apiserver.Source.
 func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	h := s.Daemon.Health()
 	about := &h.Plane
@@ -239,7 +239,7 @@ func labels(groups []*config.Group) string {
 	return hostlist.Fold(l)
 }
 
-// Stats implements publish.Source. The context switch counts cover all threads of the daemon, including those that have
+// Stats implements apiserver.Source. The context switch counts cover all threads of the daemon, including those that have
 // exited.
 func (s *Source) Stats() publish.StatsDocument {
 	h := s.Daemon.Health()
@@ -263,7 +263,7 @@ func (s *Source) Stats() publish.StatsDocument {
 	return d
 }
 
-// Version implements publish.Source.
+// Version implements apiserver.Source.
 func (s *Source) Version() publish.VersionDocument {
 	d := publish.VersionDocument{
 		Version: version.String(), Go: runtime.Version(), Wire: [2]int{rules.WireVersion, rules.WireVersion}, Schema: publish.Schema,

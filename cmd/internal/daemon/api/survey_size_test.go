@@ -11,7 +11,7 @@ func TestSurveySizeCountsAskedDaemons(t *testing.T) {
 	s, _, _ := newSource()
 	check := func(path string, want int) {
 		t.Helper()
-		if got := s.SurveySize(path); got != want {
+		if got := routesOf(s)[path].DaemonsAsked(s); got != want {
 			t.Errorf("%s: %d daemons, want %d", path, got, want)
 		}
 	}

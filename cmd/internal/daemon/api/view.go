@@ -12,7 +12,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// View implements publish.Source.
+// View implements apiserver.Source.
 func (s *Source) View() publish.Document {
 	in, l := s.currentView()
 	if in == nil {
@@ -90,7 +90,15 @@ func nodeIn(g *view.Group, m view.Identity) snapshot.Node {
 	return snapshot.Node{Name: m.Name, Group: m.Group, InView: true, Slot: m.Slot, Generation: g.Generation, Seq: g.Seq}
 }
 
-// Tree implements publish.Source.
+// ViewSize implements apiserver.Source.
+func (s *Source) ViewSize() int {
+	if in := s.Installed(); in != nil {
+		return in.Len()
+	}
+	return 0
+}
+
+// Tree implements apiserver.Source.
 func (s *Source) Tree(ctx context.Context) publish.TreeDocument { return s.treeOf(ctx, s.View()) }
 
 // treeOf arranges the nodes of a view by group.

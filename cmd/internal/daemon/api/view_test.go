@@ -82,16 +82,24 @@ func sourceFor(b *snapshot.State) *Source {
 func plugParts(s *Source) {
 	vms := hosting.New(s.Survey, func() bool { return true }, nil)
 	vms.Local = idleVMHost{}
-	s.Plug(vms, diagnosis.Reporter{State: s.State, HasValidView: s.HasValidView})
+	vms.PlugInto(&s.Registry)
+	hostings.Store(s, vms)
+	reporterOf(s).PlugInto(&s.Registry)
 }
 
-func hostingOf(s *Source) *hosting.Hosting { return s.VMHandlers.(*hosting.Hosting) }
+// hostings maps each Source to the VM part that plugParts has added.
+var hostings sync.Map
+
+func hostingOf(s *Source) *hosting.Hosting {
+	vms, _ := hostings.Load(s)
+	return vms.(*hosting.Hosting)
+}
+
+func reporterOf(s *Source) diagnosis.Reporter { return diagnosis.NewReporter(s.PartState()) }
 
 // waitingFor returns the API of a daemon that is waiting to start, with its parts.
 func waitingFor(cfg *config.Config, what string) *Waiting {
-	w := NewWaiting(cfg, what, "other", time.Now())
-	w.Plug(hosting.New(w.Survey, func() bool { return false }, nil), diagnosis.Reporter{State: w.State, HasValidView: w.HasValidView})
-	return w
+	return NewWaiting(cfg, what, "other", time.Now(), hosting.Part{}, diagnosis.Part{})
 }
 
 func newSource() (*Source, *rules.Register, *rules.Time) {

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/statedir"
+	"rollcall/cmd/internal/daemon/wakeup"
 	"rollcall/cmd/internal/host/disk"
 	"rollcall/control/protocol"
 	"rollcall/view/publish"
@@ -41,7 +42,7 @@ type eventLog struct {
 	cluster string                  // the name of the cluster
 	unsaved []publish.EventDocument // the events that are not in the file yet
 	stored  int                     // the number of lines in the file, at most; only load and flush use it
-	more    publish.Signal          // raised when unsaved grows
+	more    wakeup.Signal           // raised when unsaved grows
 }
 
 func (l *eventLog) add(e publish.EventDocument) {

@@ -162,7 +162,7 @@ func groupsThatRemoved(removed []string, from, to *view.Group) (changed []*view.
 	return changed
 }
 
-// Explain implements publish.Explainer. It completes the events for epochs that another node decided by querying the
+// Explain implements apiserver.Source. It completes the events for epochs that another node decided by querying the
 // root. A node outside the top level sends the query through its group leader.
 func (rs *Records) Explain(ctx context.Context, since uint64) {
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"rollcall/cmd/internal/daemon/wakeup"
 	"rollcall/control/protocol"
 	"rollcall/view/publish"
 )
@@ -31,7 +32,7 @@ type recorder struct {
 	query func(ctx context.Context, e *publish.EventDocument) (*publish.EventDocument, error)
 	rank  func() int // returns the number of members that query before this one
 
-	added publish.Signal // raised when an event is added
+	added wakeup.Signal // raised when an event is added
 
 	mu    sync.Mutex
 	queue []*queuedEvent // the events that have not been published yet

@@ -218,7 +218,7 @@ func (rs *Records) eventDocument(e *protocol.Event, hash uint64, now rules.Time,
 	return d
 }
 
-// Events implements publish.Source.
+// Events implements apiserver.Source.
 func (rs *Records) Events(since uint64) []publish.EventDocument { return rs.events.since(since) }
 
 // NextEvent returns a channel that is closed when the next protocol event is recorded.

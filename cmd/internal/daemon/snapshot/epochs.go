@@ -82,7 +82,7 @@ func (e *Epochs) span() (first, last uint64) {
 	return 0, 0
 }
 
-// Diff implements publish.Source.
+// Diff implements apiserver.Source.
 func (state *State) Diff(from, to uint64) (publish.DiffDocument, error) {
 	if previous, current := state.Epochs.View(from), state.Epochs.View(to); previous != nil && current != nil {
 		return publish.NewDiff(view.Differing(previous, current)), nil

@@ -8,15 +8,15 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/config"
+	"rollcall/cmd/internal/daemon/wakeup"
 	"rollcall/control/protocol"
 	"rollcall/control/rules"
 	"rollcall/view"
-	"rollcall/view/publish"
 )
 
 // State holds the values that the event loop published last. Any goroutine may read it without waiting for the loop.
 type State struct {
-	publish.Signal // Signal is raised whenever the state changes.
+	wakeup.Signal // Signal is raised whenever the state changes.
 
 	Config *config.Config
 	// Register reads the current acceptor state from the data plane. It is not cached, because the kernel extends the

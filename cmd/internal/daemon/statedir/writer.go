@@ -2,10 +2,9 @@ package statedir
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
-
-	"rollcall/view/publish"
 )
 
 // Retry is the time between attempts to write to a failing disk. A Writer doubles it up to retryMax, because state_dir
@@ -76,6 +75,10 @@ func (w *Writer[T]) Run() {
 // writeTimeout is how long an operator's command waits for the disk.
 const writeTimeout = 10 * time.Second
 
+// ErrUnsaved is wrapped by the error for a command that was carried out but not stored. The API then responds with
+// status 507.
+var ErrUnsaved = errors.New("the command is in effect, but a restart of the daemon would undo it, because it is not saved")
+
 // AwaitWrite waits for the result of a write to dir that stores an operator's decision. The daemon must already act on
 // the decision, and must repeat a failed write. The error tells the operator the cause and the remedy.
 func AwaitWrite(ctx context.Context, dir string, written <-chan error) (err error) {
@@ -89,5 +92,5 @@ func AwaitWrite(ctx context.Context, dir string, written <-chan error) (err erro
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: %w; free space in state_dir %s or make it writable, then repeat the command", publish.ErrUnsaved, err, dir)
+	return fmt.Errorf("%w: %w; free space in state_dir %s or make it writable, then repeat the command", ErrUnsaved, err, dir)
 }

@@ -32,7 +32,7 @@ type Survey struct {
 // also deliver data to them.
 type request func(ctx context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error)
 
-// Verify implements publish.Source.
+// Verify implements apiserver.Source.
 func (s *Survey) Verify(ctx context.Context) (publish.VerifyDocument, error) {
 	return s.Broadcast(ctx, s.QueryViews)
 }

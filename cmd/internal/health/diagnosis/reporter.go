@@ -1,9 +1,11 @@
 package diagnosis
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 
+	"rollcall/cmd/internal/daemon/apiserver"
 	"rollcall/cmd/internal/daemon/metric"
 	"rollcall/cmd/internal/daemon/part"
 	"rollcall/cmd/internal/daemon/snapshot"
@@ -17,14 +19,23 @@ type Reporter struct {
 	HasValidView func() bool
 }
 
-// PlugInto implements part.Part.
+// NewReporter returns a Reporter for the findings in state.
+func NewReporter(state part.State) Reporter {
+	return Reporter{State: state.Survey.State, HasValidView: state.HasValidView}
+}
+
+// PlugInto adds the route, the status and the metrics for findings to registry.
 func (r Reporter) PlugInto(registry *part.Registry) {
-	registry.Finder = r
+	registry.API = append(registry.API, apiserver.Route{Method: http.MethodGet, Path: "/v1/findings", Public: true, Handler: r.serveFindings})
 	registry.OnStatus = append(registry.OnStatus, r.addStatus)
 	registry.OnScrape = append(registry.OnScrape, r.emitMetrics)
 }
 
-// Findings implements publish.Finder.
+func (r Reporter) serveFindings(w http.ResponseWriter, _ *apiserver.Request) {
+	apiserver.WriteJSON(w, http.StatusOK, r.Findings())
+}
+
+// Findings returns the findings of the whole cluster.
 func (r Reporter) Findings() publish.FindingsDocument {
 	known := r.State.KnownFindings()
 	return publish.FindingsDocument{

@@ -5,7 +5,7 @@
 // Read service.go first. membership.go supplies the members and leaders, pings.go sends pings, connections.go sends TCP
 // probes, and courier.go sends messages. directory.go remembers which peers answer pings and at which addresses, and
 // targets.go answers that question for other daemons. findings.go converts between the types of the packages.
-// rpcs.go declares the RPCs, and reporter.go shows the findings in the API.
+// rpcs.go declares the RPCs, reporter.go shows the findings in the API, and part.go plugs all this into the daemon.
 package diagnosis
 
 import (
@@ -19,7 +19,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"rollcall/cmd/internal/config"
-	"rollcall/cmd/internal/daemon/part"
 	"rollcall/cmd/internal/daemon/snapshot"
 	"rollcall/cmd/internal/daemon/window"
 	"rollcall/cmd/internal/health/degraded"
@@ -118,15 +117,6 @@ func New(o Options) *Service {
 	}
 	s.machine = degraded.New(settings)
 	return s
-}
-
-// PlugInto implements part.Part.
-func (s *Service) PlugInto(r *part.Registry) {
-	r.Services = append(r.Services, s.Run)
-	r.RPCs = append(r.RPCs, routes(s.Deliver, s.Targets)...)
-	r.OnStatus = append(r.OnStatus, func(d *publish.StatusDocument) { d.Checks = s.checker.Results() })
-	r.OnSnapshot = append(r.OnSnapshot, s.Notice)
-	r.OnAnnouncement = append(r.OnAnnouncement, s.NoticeAcknowledgments)
 }
 
 // Deliver queues a message from another daemon. It does not block.

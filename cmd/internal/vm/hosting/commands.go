@@ -20,7 +20,7 @@ var hostOnlyOrders = []virtual.OrderKind{
 	virtual.OrderDisk, virtual.OrderFound, virtual.OrderStable, virtual.OrderYield, virtual.OrderAdopt,
 }
 
-// Provide implements publish.Provider. It validates an operator's command, submits it, and waits for the outcome.
+// Provide validates an operator's command, submits it, and waits for the outcome.
 func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	in := s.Installed()
 	switch {

@@ -10,7 +10,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// Console implements publish.Consoles.
+// Console connects to the console of a VM on whichever host runs it, as publish.Client.Console describes.
 func (s *Hosting) Console(ctx context.Context, machine string) (io.ReadWriteCloser, error) {
 	if len(s.Config.Virtual.Hosts) == 0 {
 		return nil, errNoVMs

@@ -12,7 +12,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// Hosted implements publish.Provider. It returns the desired state for this host's rollcall-vmd.
+// Hosted returns the desired state for this host's rollcall-vmd.
 func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	d := publish.HostedDocument{Schema: publish.Schema, Clusters: []publish.HostedCluster{}}
 	if len(s.Config.Virtual.Hosts) == 0 && s.client.table.Load() == nil {

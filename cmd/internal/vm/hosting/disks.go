@@ -24,7 +24,7 @@ type RemoteDisks interface {
 	ChangeDisk(ctx context.Context, daemon string, r publish.DiskRequest) error
 }
 
-// localDisks implements publish.DiskManager for one host. Its value is the socket of rollcall-vmd.
+// localDisks implements vmapi.DiskManager for one host. Its value is the socket of rollcall-vmd.
 type localDisks string
 
 func (socket localDisks) RetainedDisks(ctx context.Context) (publish.DisksDocument, error) {
@@ -62,7 +62,7 @@ func (s *Hosting) changeDiskOnHost(ctx context.Context, r publish.DiskRequest) e
 	return s.RemoteDisks.ChangeDisk(ctx, s.DaemonOf(r.Host).RPC, r)
 }
 
-// RetainedDisks implements publish.DiskManager. It asks every host that is in the view.
+// RetainedDisks implements vmapi.DiskManager. It asks every host that is in the view.
 func (s *Hosting) RetainedDisks(ctx context.Context) (publish.DisksDocument, error) {
 	d := publish.DisksDocument{Schema: publish.Schema, Disks: []publish.RetainedDisk{}}
 	in := s.Installed()
@@ -131,9 +131,11 @@ func memberNames(top *view.Group) map[string]bool {
 	return names
 }
 
-// ChangeDisk implements publish.DiskManager.
+// ChangeDisk implements vmapi.DiskManager.
 func (s *Hosting) ChangeDisk(ctx context.Context, r publish.DiskRequest) (err error) {
 	switch {
+	case s.refusal != nil:
+		return s.refusal
 	case !slices.Contains(s.Config.Virtual.Hosts, r.Host):
 		err = fmt.Errorf("%.80q is not listed in hosts in the [virtual] section", r.Host)
 	case r.Kind == publish.DiskRestore:

@@ -6,6 +6,7 @@
 //
 // Start reading at hosting.go. The other files cover:
 //
+//   - the routes of the API: api.go
 //   - the connections to the rest of the daemon and to other hosts: part.go and rpcs.go
 //   - operator commands: commands.go, validate.go, move.go, hosts.go, disks.go, forgotten.go and console.go
 //   - the desired state that rollcall-vmd receives: desired.go
@@ -30,7 +31,9 @@ import (
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/daemon/survey"
+	"rollcall/cmd/internal/daemon/wakeup"
 	"rollcall/cmd/internal/rpc"
+	"rollcall/cmd/internal/vm/vmapi"
 	"rollcall/cmd/internal/vm/vmhost"
 	"rollcall/control/protocol"
 	"rollcall/control/virtual"
@@ -38,12 +41,13 @@ import (
 	"rollcall/view/publish"
 )
 
-// Hosting is this node's part in virtual clusters. It implements publish.Provider, publish.Consoles and
-// publish.DiskManager.
+// Hosting is this node's part in virtual clusters.
 type Hosting struct {
 	*survey.Survey
 	client tableClient
 	fenced func() bool // fenced reports whether this host's kernel can fence VMs off when the lease expires.
+	// refusal is the error for commands about disks while the daemon cannot start. It is otherwise nil.
+	refusal error
 
 	// AskMachines, AskBridge and AskConsole query the daemon at an RPC address for the status of the VMs in a scope,
 	// for its host's bridge addresses, and for the console of a VM.
@@ -61,8 +65,8 @@ type Hosting struct {
 	Local   LocalState
 	OnEvent func(*protocol.Event) // OnEvent, if not nil, is called when a VM on this host starts or fails.
 
-	LocalDisks  publish.DiskManager // LocalDisks manages the retained disks of this host.
-	RemoteDisks RemoteDisks         // RemoteDisks manages the retained disks of other hosts.
+	LocalDisks  vmapi.DiskManager // LocalDisks manages the retained disks of this host.
+	RemoteDisks RemoteDisks       // RemoteDisks manages the retained disks of other hosts.
 	// Maintenance reports whether a host is under network maintenance. If it is nil, no host is.
 	Maintenance func(host string) bool
 	standbys    standbys
@@ -138,7 +142,7 @@ type tableClient struct {
 
 	// table is the table of the latest epoch, or nil if there has never been a virtual cluster.
 	table   atomic.Pointer[virtual.Table]
-	changed publish.Signal // changed is raised whenever table is replaced.
+	changed wakeup.Signal // changed is raised whenever table is replaced.
 
 	mu sync.Mutex
 	// waiting maps the ID of each pending order to the channel that receives its outcome.

@@ -1,16 +1,39 @@
 package hosting
 
 import (
+	"time"
+
 	"rollcall/cmd/internal/daemon/part"
 	"rollcall/control/protocol"
 	"rollcall/view/publish"
 )
 
-// PlugInto implements part.Part.
+// Part plugs VMs into rollcalld.
+type Part struct{}
+
+// Plug implements part.Part.
+func (Part) Plug(r *part.Registry, core *part.Core) error {
+	usesKernel := func() bool { return core.Daemon.DescribePlane().Plane == "kernel" }
+	s := New(core.Survey, usesKernel, core.Daemon.Offer)
+	s.OnEvent = core.Daemon.RecordEvent
+	s.UseSender(core.Sender)
+	s.Maintenance = func(host string) bool { return core.Maintenance.Snapshot().Outages.Node(host, time.Now()) != nil }
+	s.PlugInto(r)
+	return nil
+}
+
+// PlugWaiting implements part.Part.
+func (Part) PlugWaiting(r *part.Registry, state part.State, refusal error) {
+	s := New(state.Survey, func() bool { return false }, nil)
+	s.refusal = refusal
+	s.PlugInto(r)
+}
+
+// PlugInto adds the services, routes and callbacks of s to r.
 func (s *Hosting) PlugInto(r *part.Registry) {
 	r.Services = append(r.Services, s.RunHostChecks)
 	r.RPCs = append(r.RPCs, s.routes()...)
-	r.VMHandlers = s
+	r.API = append(r.API, s.apiRoutes()...)
 	r.OnStatus = append(r.OnStatus, s.addStatus)
 	r.OnStats = append(r.OnStats, func(d *publish.StatsDocument) { d.MachineFrames = s.FrameCounts() })
 	r.OnScrape = append(r.OnScrape, s.emitMetrics)
@@ -38,17 +61,5 @@ func (s *Hosting) beforePublish(out *protocol.HostOutput) {
 func (s *Hosting) afterInstall(out *protocol.HostOutput) {
 	if len(out.Outcomes) > 0 {
 		s.CompleteOrders(out.Outcomes)
-	}
-}
-
-// SurveySize implements publish.SurveySizer for the lists of VMs and of retained disks.
-func (s *Hosting) SurveySize(path string) int {
-	switch in := s.Installed(); {
-	case path == "/v1/virtual":
-		return s.DaemonsAskedForVMs()
-	case in == nil:
-		return 0
-	default:
-		return min(len(s.Config.Virtual.Hosts), in.Len())
 	}
 }

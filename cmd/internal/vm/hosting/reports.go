@@ -18,8 +18,8 @@ func (s *Hosting) copyReports() map[uint64]publish.MachineReport {
 	return maps.Clone(s.reports)
 }
 
-// Report implements publish.Provider. It records the reports of rollcall-vmd and submits the orders that follow from
-// them, such as releasing a stopped VM that has exited, or stopping a VM on which this host has given up.
+// Report records the reports of rollcall-vmd and submits the orders that follow from them, such as releasing a stopped
+// VM that has exited, or stopping a VM on which this host has given up.
 func (s *Hosting) Report(machines []publish.MachineReport) error {
 	reports := make(map[uint64]publish.MachineReport, len(machines))
 	var disks []publish.MachineReport

@@ -11,6 +11,7 @@ import (
 	"net/url"
 
 	"rollcall/cmd/internal/rpc"
+	"rollcall/cmd/internal/vm/vmapi"
 	"rollcall/control/virtual"
 	"rollcall/view/publish"
 )
@@ -81,7 +82,7 @@ func (s *Hosting) relayConsole(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	publish.Relay(w, r, console)
+	vmapi.Relay(w, r, console)
 }
 
 // UseSender makes s reach other hosts through the given sender.

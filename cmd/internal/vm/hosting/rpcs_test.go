@@ -15,6 +15,7 @@ import (
 	"rollcall/cmd/internal/daemon/survey"
 	"rollcall/cmd/internal/rpc"
 	"rollcall/cmd/internal/rpc/rpctest"
+	"rollcall/cmd/internal/vm/vmapi"
 	"rollcall/control/virtual"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
@@ -52,7 +53,7 @@ func TestHostAnswersEveryRPC(t *testing.T) {
 	state.Config.Socket, state.Config.Virtual.Dir = filepath.Join(t.TempDir(), "api"), t.TempDir()
 	lacksVMD := regexp.MustCompile("rollcall-vmd|" + regexp.QuoteMeta(state.Config.ConsoleSocket()))
 	var r part.Registry
-	r.Plug(New(&survey.Survey{State: state}, func() bool { return true }, nil))
+	New(&survey.Survey{State: state}, func() bool { return true }, nil).PlugInto(&r)
 	for request, err := range sendEveryRPC(t, r.RPCs...) {
 		if err != nil && !lacksVMD.MatchString(err.Error()) {
 			t.Errorf("%s: %v", request, err)
@@ -65,7 +66,7 @@ func TestRemoteConsoleCarriesBothDirections(t *testing.T) {
 		console, guest := net.Pipe()
 		_ = console.SetDeadline(time.Now().Add(time.Minute))
 		go io.Copy(guest, guest)
-		publish.Relay(w, r, console)
+		vmapi.Relay(w, r, console)
 	}})
 	console, err := rpcClient{sender}.askConsole(t.Context(), to, "vm1")
 	must.Do(t, err)

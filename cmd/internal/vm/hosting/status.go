@@ -16,7 +16,7 @@ import (
 
 var errNoVMs = errors.New("this cluster provides no virtual machines: its configuration has no [virtual] section")
 
-// Virtual implements publish.Provider. It queries the hosts for the status of their VMs.
+// Virtual describes the virtual clusters. It queries the hosts for the status of their VMs.
 func (s *Hosting) Virtual(ctx context.Context) (publish.VirtualDocument, error) {
 	d := publish.VirtualDocument{Schema: publish.Schema, Clusters: []publish.VirtualCluster{}}
 	if len(s.Config.Virtual.Hosts) == 0 {

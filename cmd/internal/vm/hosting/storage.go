@@ -28,7 +28,7 @@ type storageStatus struct {
 	received time.Time // received is zero until the first report.
 }
 
-// ReportStorage implements publish.StorageReceiver.
+// ReportStorage replaces the known state of this host's shared storage.
 func (s *Hosting) ReportStorage(r publish.StorageReport) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

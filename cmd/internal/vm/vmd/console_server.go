@@ -13,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 
+	"rollcall/cmd/internal/daemon/apiserver"
+	"rollcall/cmd/internal/vm/vmapi"
 	"rollcall/cmd/internal/vm/vmd/console"
 	"rollcall/view/publish"
 )
@@ -67,13 +69,14 @@ func (c *consoles) lookup(name string) *console.Shared {
 }
 
 // serve serves the consoles and the retained disks on a socket that only root can use, until ctx is canceled.
-func (c *consoles) serve(ctx context.Context, path string, disks publish.DiskManager) error {
+func (c *consoles) serve(ctx context.Context, path string, disks vmapi.DiskManager) error {
 	mux := http.NewServeMux()
 	mux.Handle("/", c)
-	publish.HandleDisks(mux, disks)
+	mux.HandleFunc("GET "+vmapi.DisksPath, func(w http.ResponseWriter, r *http.Request) { vmapi.ListDisks(disks, w, r) })
+	mux.HandleFunc("POST "+vmapi.DiskPath, func(w http.ResponseWriter, r *http.Request) { vmapi.ChangeDisk(disks, w, r) })
 	l, err := listenForRoot(ctx, path)
 	if err == nil {
-		err = publish.Serve(ctx, l, mux)
+		err = apiserver.Serve(ctx, l, mux)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -120,7 +123,7 @@ func (c *consoles) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name := r.URL.Query().Get("machine")
 	err := errors.New("the VM is not running on this host")
 	if shared := c.lookup(name); shared != nil {
-		err = shared.Join(r.Context(), func() (net.Conn, error) { return publish.SwitchToConsole(w) })
+		err = shared.Join(r.Context(), func() (net.Conn, error) { return vmapi.SwitchToConsole(w) })
 	}
 	if err != nil {
 		w.WriteHeader(http.StatusConflict)

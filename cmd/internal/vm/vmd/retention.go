@@ -98,7 +98,7 @@ func (rec *reconciler) listSharedRetained(ctx context.Context) ([]retainedDisk, 
 	return callStorage(ctx, "retained "+rec.dir, func() ([]retainedDisk, error) { return d.listRetained(records) })
 }
 
-// RetainedDisks implements publish.DiskManager.
+// RetainedDisks implements vmapi.DiskManager.
 func (rec *reconciler) RetainedDisks(ctx context.Context) (publish.DisksDocument, error) {
 	d := publish.DisksDocument{Schema: publish.Schema, Disks: []publish.RetainedDisk{}}
 	local, err := rec.retention.list(rec.records())
@@ -122,7 +122,7 @@ func missingImageOf(ctx context.Context, d *retainedDisk) string {
 	return missing
 }
 
-// ChangeDisk implements publish.DiskManager.
+// ChangeDisk implements vmapi.DiskManager.
 func (rec *reconciler) ChangeDisk(ctx context.Context, r publish.DiskRequest) error {
 	for deadline := time.Now().Add(restoreWait); ; time.Sleep(restoreRetry) {
 		err := rec.changeDisk(ctx, r)
