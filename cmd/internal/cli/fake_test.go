@@ -35,7 +35,6 @@ type fake struct {
 	stop   func()
 
 	isGroupSilent atomic.Bool // isGroupSilent is true if the group does not answer an inquiry.
-	isGroupOlder  atomic.Bool // isGroupOlder makes an older release the cause of isGroupSilent.
 	// isQuarantining makes the group report cn004 as quarantined.
 	isQuarantining atomic.Bool
 

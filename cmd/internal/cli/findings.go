@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -38,9 +37,6 @@ leader that accepts no TCP connections.`,
 
 func (a *app) findings(ctx context.Context) error {
 	d, err := a.client().Findings(ctx)
-	if refused := new(publish.APIError); errors.As(err, &refused) && refused.Status == http.StatusNotFound {
-		return errors.New("list findings: the running daemon is of release 0.4 or older, which has none; upgrade and restart rollcalld")
-	}
 	if err != nil {
 		return err
 	}

@@ -52,7 +52,7 @@ func (a *app) group(ctx context.Context, which string, of *selection) error {
 		return err
 	}
 	if g.Unanswered {
-		a.note("%s", unansweredNote(publish.GroupLabel(g.Name, g.Group), g.Older))
+		a.note("%s", unansweredNote(publish.GroupLabel(g.Name, g.Group)))
 	}
 	var members []publish.GroupEntry
 	var names []string

@@ -49,7 +49,7 @@ func (a *app) fetchNode(ctx context.Context, name string) (*publish.NodeDocument
 		}
 	}
 	if err == nil && n.Unanswered {
-		a.note("%s", unansweredNote("the group of "+n.Name, n.Older))
+		a.note("%s", unansweredNote("the group of "+n.Name))
 	}
 	return n, err
 }

@@ -44,7 +44,7 @@ func (a *app) tree(ctx context.Context, down, summary bool) error {
 	if err != nil {
 		return err
 	}
-	a.noteUnansweredGroups(t.UnansweredGroups, t.OlderGroups, func(group uint16) []string { return labelsOf(t, group) })
+	a.noteUnansweredGroups(t.UnansweredGroups, func(group uint16) []string { return labelsOf(t, group) })
 	switch a.output {
 	case outputJSON:
 		err = a.json(t)

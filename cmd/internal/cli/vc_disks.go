@@ -106,7 +106,7 @@ func (a *app) retainedDisks(ctx context.Context) (*publish.DisksDocument, error)
 	defer cancel()
 	d, err := a.client().RetainedDisks(ctx)
 	if err == nil && len(d.Silent) > 0 {
-		a.note("the disks of %s are not listed: the host is out of the view, the path to it loses packets, or its rollcall-vmd is stopped or too old",
+		a.note("the disks of %s are not listed: the host is out of the view, the path to it loses packets, or its rollcall-vmd is stopped",
 			hostlist.Fold(d.Silent))
 	}
 	return d, err

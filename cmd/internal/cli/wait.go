@@ -23,8 +23,7 @@ func (a *app) waitCommand() *cobra.Command {
 		Short: "Wait until nodes reach a state",
 		Long: `Wait until a valid view shows every node of the set in the given state. Nodes in quarantine or on
 probation also count as gone, but a node that left gracefully does not. An unknown node name is an
-immediate error. A node of another group counts as alive only once that group has answered, unless
-the group runs an older release.
+immediate error. A node of another group counts as alive only once that group has answered.
 
 The STATE lost is the safe reason to give a node up. As for rollcall run, a node is lost if it has
 rebooted, or has been out of the view for the grace period and does not answer. Only the time after
@@ -149,11 +148,11 @@ func (a *app) watcherOf(ctx context.Context, nodes []string, want view.State) *p
 }
 
 // statesByName returns the state of each node in d. Looking up any other name yields the state unknown. A node that seems
-// alive is unknown if its group is silent. Older releases never answer, so their silence proves nothing.
+// alive is unknown if its group is silent.
 func statesByName(d *publish.Document) map[string]view.State {
 	isSilent := map[uint16]bool{}
 	for _, group := range d.UnansweredGroups {
-		isSilent[group] = !slices.Contains(d.OlderGroups, group)
+		isSilent[group] = true
 	}
 	states := make(map[string]view.State, len(d.Members))
 	for _, m := range d.Members {
