@@ -140,8 +140,8 @@ func importViolation(f *File, name string) string {
 	switch {
 	case first == Module:
 		dir := strings.TrimPrefix(name, Module+"/")
-		if !f.Test() && within(dir, "cmd/internal/cli") && !withinAny(f.Path, assemblers) {
-			return "the CLI depends on all parts; see tests/tidy/parts.go"
+		if !f.Test() && dir == fakeDaemon {
+			return "only tests may import the fake daemon; see tests/tidy/parts.go"
 		}
 		if !f.Test() && !partMayImport(f.Path, dir) {
 			return partOf(f.Path) + " may not depend on " + partOf(dir) + "; see tests/tidy/parts.go"

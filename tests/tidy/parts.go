@@ -29,9 +29,12 @@ var partDirs = map[string][]string{
 	"the search for sick nodes": {"cmd/internal/health"},
 }
 
+// fakeDaemon is the directory of the daemon against which all commands are tested. Only tests may import it.
+const fakeDaemon = "cmd/internal/cli/clitest"
+
 // assemblers lists the files and directories that put the parts together, and may therefore import all of them.
 var assemblers = []string{
-	"cmd/rollcalld/main.go", "cmd/internal/cli", "cmd/rollcall", "cmd/testbridge", "tests",
+	"cmd/rollcalld/main.go", "cmd/rollcall/main.go", fakeDaemon, "cmd/testbridge", "tests",
 }
 
 // partOf returns the part to which a file or directory belongs.

@@ -24,11 +24,11 @@ func TestImportsBetweenPartsPointOneWay(t *testing.T) {
 	}
 }
 
-func TestDaemonsCannotLinkOtherPartsThroughTheCLI(t *testing.T) {
-	for name, allowed := range map[string]bool{"rollcall": true, "rollcalld": false, "rollcall-vmd": false} {
-		why := importViolation(&File{Path: "cmd/" + name + "/a.go"}, Module+"/cmd/internal/cli")
+func TestOnlyTestsImportTheFakeDaemon(t *testing.T) {
+	for file, allowed := range map[string]bool{"cmd/rollcall/main_test.go": true, "cmd/rollcall/main.go": false} {
+		why := importViolation(&File{Path: file}, Module+"/"+fakeDaemon)
 		if (why == "") != allowed {
-			t.Errorf("%s imports the CLI: got %q, want allowed = %v", name, why, allowed)
+			t.Errorf("%s imports the fake daemon: got %q, want allowed = %v", file, why, allowed)
 		}
 	}
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/cli/command"
+	"rollcall/cmd/internal/cli/describe"
 	"rollcall/control/awaiting"
 	"rollcall/view"
 	"rollcall/view/hostlist"
@@ -33,12 +35,6 @@ var healthNames = [...]string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}
 
 func (h health) Error() string { return healthNames[h] }
 
-// listMax limits a list of nodes, in bytes, because Nagios may truncate a line that is longer than 4 KiB.
-const listMax = 1024
-
-// pluginAnnotation marks a command whose output and exit code follow the plugin conventions.
-const pluginAnnotation = "plugin"
-
 func (a *app) checkCommand() *cobra.Command {
 	var warning, critical limit
 	c := &cobra.Command{
@@ -60,11 +56,10 @@ Other nodes affect the result only with --warning or --critical. Give these flag
 runs once for the cluster, and omit them from a check that runs on every node. With either flag, a
 stale node or a finding causes a warning. The command then also queries every daemon, and warns
 about silent nodes, which can mean a stopped daemon, a firewall or packet loss.`,
-		Example:     "  rollcall check\n  rollcall check --warning 0 --critical 5%",
-		Args:        exactly(0),
-		Annotations: map[string]string{pluginAnnotation: "nagios"},
+		Example: "  rollcall check\n  rollcall check --warning 0 --critical 5%",
+		Args:    command.Exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if a.output != outputTable {
+			if a.Output != command.OutputTable {
 				return errors.New("check has only one output format; remove -o")
 			}
 			return a.printHealth(a.health(c.Context(), warning, critical))
@@ -72,6 +67,7 @@ about silent nodes, which can mean a stopped daemon, a firewall or packet loss.`
 	}
 	c.Flags().Var(&warning, "warning", "warn if more than `LIMIT` nodes are missing (a number, or a percentage such as 5%)")
 	c.Flags().Var(&critical, "critical", "report critical if more than `LIMIT` nodes are missing")
+	a.HandleExit(c, a.exitHealth)
 	return c
 }
 
@@ -82,7 +78,7 @@ func (a *app) printHealth(h health, text, data string) error {
 	if data != "" {
 		text += " | " + data
 	}
-	if _, err := fmt.Fprintf(a.stdout, "ROLLCALL %s: %s\n", healthNames[h], text); err != nil {
+	if _, err := fmt.Fprintf(a.Stdout, "ROLLCALL %s: %s\n", healthNames[h], text); err != nil {
 		return err
 	}
 	if h == healthOK {
@@ -113,11 +109,11 @@ func (f *checkResult) add(h health, format string, args ...any) {
 
 // health checks the other nodes and then this node.
 func (a *app) health(ctx context.Context, warning, critical limit) (h health, text, data string) {
-	checksOthers, daemon := warning.given != "" || critical.given != "", a.client()
+	checksOthers, daemon := warning.given != "" || critical.given != "", a.Client()
 	if checksOthers {
-		daemon = a.inquirer()
+		daemon = a.Inquirer()
 	}
-	s, d, err := a.statusAndView(ctx, daemon)
+	s, d, err := a.StatusAndView(ctx, daemon)
 	if err != nil {
 		return healthCritical, err.Error(), ""
 	}
@@ -133,11 +129,12 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 			if silent, err := a.silentNodes(ctx, d); err != nil {
 				f.add(healthWarning, "cannot query the other daemons: %v", err)
 			} else if len(silent) > 0 {
-				f.add(healthWarning, "%d of %d nodes silent: %s (%s)", len(silent), len(d.Members), truncateList(hostlist.Fold(silent)), silentAdvice)
+				list := command.TruncateList(hostlist.Fold(silent))
+				f.add(healthWarning, "%d of %d nodes silent: %s (%s)", len(silent), len(d.Members), list, silentAdvice)
 			}
 		}
 		if stale := staleNodes(d); len(stale) > 0 {
-			f.add(othersHealth, "%d of %d nodes stale: %s", len(stale), len(d.Members), truncateList(hostlist.Fold(stale)))
+			f.add(othersHealth, "%d of %d nodes stale: %s", len(stale), len(d.Members), command.TruncateList(hostlist.Fold(stale)))
 		}
 		f.judgeFindings(d, isAnnounced, s.Node, othersHealth)
 		f.judgeChecks(s, d)
@@ -155,17 +152,6 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 	return f.worst, strings.Join(f.parts, "; "), data
 }
 
-func (a *app) statusAndView(ctx context.Context, daemon *publish.Client) (*publish.StatusDocument, *publish.Document, error) {
-	ctx, cancel := a.withTimeout(ctx)
-	defer cancel()
-	s, err := daemon.Status(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	d, err := daemon.View(ctx)
-	return s, d, err
-}
-
 func (f *checkResult) judgeMissing(missing []string, all int, warning, critical limit) {
 	h := healthOK
 	switch {
@@ -176,7 +162,7 @@ func (f *checkResult) judgeMissing(missing []string, all int, warning, critical 
 	case warning.exceeded(len(missing), all):
 		h = healthWarning
 	}
-	f.add(h, "%d of %d nodes missing: %s", len(missing), all, truncateList(hostlist.Fold(missing)))
+	f.add(h, "%d of %d nodes missing: %s", len(missing), all, command.TruncateList(hostlist.Fold(missing)))
 }
 
 // judgeFindings lists the findings. One that blames the node self is a warning, and any other has the health others.
@@ -202,7 +188,7 @@ func (f *checkResult) judgeFindings(d *publish.Document, isAnnounced func(*publi
 		}
 		texts = slices.Insert(texts, at, label+": "+finding.String())
 	}
-	f.add(h, "%s", truncateList(strings.Join(texts, ", ")))
+	f.add(h, "%s", command.TruncateList(strings.Join(texts, ", ")))
 }
 
 // announcedFindings returns a function that reports whether announced work explains a finding. One announced node
@@ -229,9 +215,6 @@ func announcedFindings(configured []publish.Member) func(*publish.Finding) bool 
 	}
 }
 
-// findingsWait is the time in which a node that has started or joined normally learns the findings.
-const findingsWait = time.Minute
-
 // judgeChecks warns about the failed checks of this node that no finding lists under its name, and if the findings are
 // unknown. A wide finding names no node, and a node that is cut off gets no findings.
 func (f *checkResult) judgeChecks(s *publish.StatusDocument, d *publish.Document) {
@@ -239,17 +222,17 @@ func (f *checkResult) judgeChecks(s *publish.StatusDocument, d *publish.Document
 	if i < 0 || d.Members[i].Expected != nil || d.Members[i].Outage != nil {
 		return
 	}
-	if s.FindingsUnknown && min(time.Since(s.Started), time.Since(d.Members[i].Since)) > findingsWait {
-		f.add(healthWarning, findingsUnknown)
+	if s.FindingsUnknown && min(time.Since(s.Started), time.Since(d.Members[i].Since)) > describe.FindingsWait {
+		f.add(healthWarning, describe.FindingsUnknown)
 	}
 	for _, r := range s.Checks {
 		if r.Result == publish.CheckPending {
-			f.add(healthWarning, "host check %s", describeCheck(r, false))
+			f.add(healthWarning, "host check %s", describe.Check(r, false))
 		}
 		if r.Fails() && !slices.ContainsFunc(s.Findings, func(g publish.Finding) bool {
 			return g.Check == r.Name && (g.Scope == publish.ScopeNode || g.Acknowledged != nil)
 		}) {
-			f.add(healthWarning, "host check %s", describeCheck(r, false))
+			f.add(healthWarning, "host check %s", describe.Check(r, false))
 		}
 	}
 }
@@ -276,16 +259,17 @@ func (f *checkResult) judgeNode(s *publish.StatusDocument, valid bool) {
 		f.add(healthWarning, "%s cannot start VMs with disks: %s", s.Node, s.StorageProblem)
 	}
 	if len(s.VMsLostData) > 0 {
-		f.add(healthWarning, "VMs have started without their data: %s; see rollcall vc disks", truncateList(hostlist.Fold(s.VMsLostData)))
+		f.add(healthWarning, "VMs have started without their data: %s; see rollcall vc disks", command.TruncateList(hostlist.Fold(s.VMsLostData)))
 	}
 	if len(s.VMsForgotten) > 0 {
-		f.add(healthWarning, "the cluster has forgotten VMs of this host: %s; run rollcall vc recover", truncateList(hostlist.Fold(s.VMsForgotten)))
+		f.add(healthWarning, "the cluster has forgotten VMs of this host: %s; run rollcall vc recover",
+			command.TruncateList(hostlist.Fold(s.VMsForgotten)))
 	}
 	if len(s.VMsOffline) > 0 {
-		f.add(healthWarning, "VMs have no network: %s", truncateList(strings.Join(s.VMsOffline, "; ")))
+		f.add(healthWarning, "VMs have no network: %s", command.TruncateList(strings.Join(s.VMsOffline, "; ")))
 	}
 	if len(s.Amiss) > 0 {
-		f.add(healthWarning, "VMs are not running: %s", truncateList(strings.Join(s.Amiss, "; ")))
+		f.add(healthWarning, "VMs are not running: %s", command.TruncateList(strings.Join(s.Amiss, "; ")))
 	}
 	switch {
 	case s.Role == "left":
@@ -312,9 +296,9 @@ const silentAdvice = "their daemons are stopped or hung, or the path to them los
 // to be down. They are not necessarily stale, because a firewall or a lossy path has the same effect.
 func (a *app) silentNodes(ctx context.Context, d *publish.Document) (names []string, err error) {
 	unchecked := func(m publish.Member) bool { return m.State == view.Alive && m.Expected == nil }
-	ctx, cancel := a.withTimeout(ctx)
+	ctx, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	answers, err := a.client().Verify(ctx)
+	answers, err := a.Client().Verify(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -338,13 +322,6 @@ func staleNodes(d *publish.Document) (names []string) {
 		}
 	}
 	return names
-}
-
-func truncateList(list string) string {
-	if len(list) > listMax {
-		return strings.ToValidUTF8(list[:listMax], "") + "…"
-	}
-	return list
 }
 
 // missingNodes returns the nodes that are out of the view, except those that left gracefully, are expected to be down,

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"rollcall/cmd/internal/cli/clitest"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -39,13 +40,13 @@ func TestCheckReportsStaleNodes(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := start(t)
-			f.set(func(d *publish.Document) {
+			f := clitest.Start(t)
+			f.Set(func(d *publish.Document) {
 				d.Members[3].State = view.Alive
 				c.change(d.Members)
 			})
-			r := invoke(t.Context(), f.socket, append([]string{"check"}, c.args...)...)
-			if !strings.HasPrefix(r.out, "ROLLCALL "+c.want) || (r.code == int(healthOK)) != strings.HasPrefix(c.want, "OK") {
+			r := invoke(t.Context(), f.Socket, append([]string{"check"}, c.args...)...)
+			if !strings.HasPrefix(r.Stdout, "ROLLCALL "+c.want) || (r.Code == int(healthOK)) != strings.HasPrefix(c.want, "OK") {
 				t.Errorf("want %q: %v", c.want, r)
 			}
 		})

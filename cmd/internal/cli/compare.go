@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -20,7 +21,7 @@ func (a *app) diffCommand() *cobra.Command {
 		Long: `Show which nodes joined, were removed or restarted between two epochs (view numbers) of the running
 cluster. Each node keeps its last 64 views. -o nodeset lists all affected nodes.`,
 		Example: "  rollcall diff 40 44",
-		Args:    exactly(2),
+		Args:    command.Exactly(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			var epochs [2]uint64
 			for i, arg := range args {
@@ -30,9 +31,9 @@ cluster. Each node keeps its last 64 views. -o nodeset lists all affected nodes.
 				}
 				epochs[i] = n
 			}
-			ctx, cancel := a.withTimeout(c.Context())
+			ctx, cancel := a.WithTimeout(c.Context())
 			defer cancel()
-			d, err := a.client().Diff(ctx, epochs[0], epochs[1])
+			d, err := a.Client().Diff(ctx, epochs[0], epochs[1])
 			if err != nil {
 				return err
 			}
@@ -42,12 +43,12 @@ cluster. Each node keeps its last 64 views. -o nodeset lists all affected nodes.
 }
 
 func (a *app) diff(d *publish.DiffDocument) error {
-	switch a.output {
-	case outputJSON:
-		return a.json(d)
-	case outputNodeset:
+	switch a.Output {
+	case command.OutputJSON:
+		return a.JSON(d)
+	case command.OutputNodeset:
 		all := append(append(append([]string(nil), d.Joined...), d.Removed...), d.Restarted...)
-		return a.nodeset(all)
+		return a.Nodeset(all)
 	}
 	var rows [][]string
 	for _, change := range []struct {
@@ -59,10 +60,10 @@ func (a *app) diff(d *publish.DiffDocument) error {
 		}
 	}
 	if len(rows) == 0 {
-		a.note("epochs %d and %d have the same members", d.From, d.To)
+		a.Note("epochs %d and %d have the same members", d.From, d.To)
 		return nil
 	}
-	return a.rows([]string{"CHANGE", "NNODES", "NODELIST"}, rows)
+	return a.Rows([]string{"CHANGE", "NNODES", "NODELIST"}, rows)
 }
 
 func (a *app) verifyCommand() *cobra.Command {
@@ -80,11 +81,11 @@ Nodes whose daemon does not answer are listed as silent; their kernels may still
 The query travels through the group leaders. If a leader's daemon is silent, its group is reached
 through members that are top-level voters or whose names resolve.`,
 		Example: "  rollcall verify\n  rollcall verify -o json | jq .agree",
-		Args:    exactly(0),
+		Args:    command.Exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			ctx, cancel := a.withTimeout(c.Context())
+			ctx, cancel := a.WithTimeout(c.Context())
 			defer cancel()
-			d, err := a.client().Verify(ctx)
+			d, err := a.Client().Verify(ctx)
 			if err != nil {
 				return err
 			}
@@ -92,11 +93,11 @@ through members that are top-level voters or whose names resolve.`,
 				return err
 			}
 			for _, line := range describeSettings(d) {
-				a.note("%s", line)
+				a.Note("%s", line)
 			}
-			if status, v, err := a.statusAndView(ctx, a.client()); err == nil && !status.Virtual {
+			if status, v, err := a.StatusAndView(ctx, a.Client()); err == nil && !status.Virtual {
 				if away := nodesOutOfView(v); len(away) > 0 {
-					a.note("not asked, because out of the view: %.300s", hostlist.Fold(away))
+					a.Note("not asked, because out of the view: %.300s", hostlist.Fold(away))
 				}
 			}
 			if d.Asked > 1 && d.Asked-len(d.Silent) <= 1 {
@@ -156,11 +157,11 @@ func describeSettings(d *publish.VerifyDocument) (lines []string) {
 }
 
 func (a *app) printVerification(d *publish.VerifyDocument) error {
-	switch a.output {
-	case outputJSON:
-		return a.json(d)
-	case outputNodeset:
-		return a.nodeset(d.Silent)
+	switch a.Output {
+	case command.OutputJSON:
+		return a.JSON(d)
+	case command.OutputNodeset:
+		return a.Nodeset(d.Silent)
 	}
 	var rows [][]string
 	for _, v := range d.Views {
@@ -175,5 +176,5 @@ func (a *app) printVerification(d *publish.VerifyDocument) error {
 	if len(d.Silent) > 0 {
 		rows = append(rows, []string{"-", "-", "-", "silent", strconv.Itoa(len(d.Silent)), hostlist.Fold(d.Silent)})
 	}
-	return a.rows([]string{"INSTANCE", "EPOCH", "HASH", "LEASE", "NNODES", "NODELIST"}, rows)
+	return a.Rows([]string{"INSTANCE", "EPOCH", "HASH", "LEASE", "NNODES", "NODELIST"}, rows)
 }

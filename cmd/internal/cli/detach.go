@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/host/softirqd"
 	"rollcall/dataplane/kernel"
@@ -26,7 +27,7 @@ of a daemon that ran with attach = "socket".
 Stop the daemon first. The node then no longer answers heartbeats, so the cluster removes it.
 Use this command to detach Rollcall's XDP programs, because ip link cannot.`,
 		Example: "  rollcall detach --all\n  rollcall detach --cluster tofu --pin-dir /sys/fs/bpf/rollcall",
-		Args:    exactly(0),
+		Args:    command.Exactly(0),
 		RunE: func(*cobra.Command, []string) error {
 			if all == (pins.cluster != "") {
 				return errors.New("specify what to detach: --all or --cluster NAME")
@@ -38,19 +39,19 @@ Use this command to detach Rollcall's XDP programs, because ip link cannot.`,
 				if err := kernel.Detach(pins.dir, pins.cluster); err != nil {
 					return err
 				}
-				a.note("detached cluster %s", pins.cluster)
+				a.Note("detached cluster %s", pins.cluster)
 				return a.restoreKsoftirqd(pins.dir)
 			}
 			done, err := kernel.DetachAll(pins.dir)
 			for _, cluster := range done {
-				a.note("detached cluster %s", cluster)
+				a.Note("detached cluster %s", cluster)
 			}
-			kept, failed := socket.Forget(config.Registers(a.socket))
+			kept, failed := socket.Forget(config.Registers(a.Socket))
 			if kept {
-				a.note("deleted the daemon's state in %s", config.Registers(a.socket))
+				a.Note("deleted the daemon's state in %s", config.Registers(a.Socket))
 			}
 			if err == nil && len(done) == 0 && !kept {
-				a.note("nothing is pinned under %s", pins.dir)
+				a.Note("nothing is pinned under %s", pins.dir)
 			}
 			return errors.Join(err, failed, a.restoreKsoftirqd(pins.dir))
 		},
@@ -67,7 +68,7 @@ func (a *app) restoreKsoftirqd(pinDir string) error {
 	}
 	restored, err := softirqd.Restore(softirqd.Record)
 	if restored {
-		a.note("restored the priority of ksoftirqd")
+		a.Note("restored the priority of ksoftirqd")
 	}
 	return err
 }

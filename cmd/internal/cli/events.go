@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/control/protocol"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -20,7 +21,7 @@ type eventsFlags struct {
 	follow    bool
 	since     uint64
 	kinds     []string
-	selection selection
+	selection command.Selection
 }
 
 func (a *app) eventsCommand() *cobra.Command {
@@ -43,8 +44,8 @@ The reason, evidence and timing of a change are fetched from the leader that dec
 		Example: `  rollcall events
   rollcall events --kind installed -o wide
   rollcall events --watch -o json | jq --unbuffered -c '[.to, .removed, .rounds_used]'`,
-		Args:    exactly(0),
-		PreRunE: a.noNodeset,
+		Args:    command.Exactly(0),
+		PreRunE: a.NoNodeset,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := f.parse(c); err != nil {
 				return err
@@ -52,11 +53,11 @@ The reason, evidence and timing of a change are fetched from the leader that dec
 			return a.events(c.Context(), &f)
 		},
 	}
-	watchFlag(c, &f.follow, "keep running and show new events as they happen")
+	command.WatchFlag(c, &f.follow, "keep running and show new events as they happen")
 	c.Flags().Uint64Var(&f.since, "since", 0, "show only events after event `NUMBER`")
 	c.Flags().StringSliceVar(&f.kinds, "kind", nil, "show only events of these `KINDS`, such as installed,elected")
-	f.selection.nodesFlag(a, c, "show only events about the nodes in `NODESET`")
-	completeFlag(c, "kind", someOf(eventKinds()...))
+	f.selection.NodesFlag(a.App, c, "show only events about the nodes in `NODESET`")
+	command.CompleteFlag(c, "kind", command.SomeOf(eventKinds()...))
 	return c
 }
 
@@ -71,7 +72,7 @@ func (f *eventsFlags) parse(c *cobra.Command) error {
 			return fmt.Errorf("unknown kind %q; use one of %s", kind, strings.Join(all, ", "))
 		}
 	}
-	return f.selection.parse(c)
+	return f.selection.Parse(c)
 }
 
 func eventKinds() (all []string) {
@@ -85,7 +86,7 @@ func (f *eventsFlags) matches(e *publish.EventDocument) bool {
 	if f.kinds != nil && !slices.Contains(f.kinds, e.Kind) {
 		return false
 	}
-	return f.selection.requested == nil || slices.ContainsFunc(nodesOfEvent(e), func(name string) bool { return f.selection.nodes[name] })
+	return f.selection.Requested == nil || slices.ContainsFunc(nodesOfEvent(e), func(name string) bool { return f.selection.Nodes[name] })
 }
 
 // nodesOfEvent returns the nodes that an event is about.
@@ -95,12 +96,12 @@ func nodesOfEvent(e *publish.EventDocument) []string {
 
 // resolveNodes resolves the selected node names, including nodes that appear only in past events.
 func (f *eventsFlags) resolveNodes(ctx context.Context, a *app) error {
-	if f.selection.requested == nil {
+	if f.selection.Requested == nil {
 		return nil
 	}
-	ctx, cancel := a.withTimeout(ctx)
+	ctx, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	list, err := a.client().Events(ctx, 0)
+	list, err := a.Client().Events(ctx, 0)
 	if err != nil {
 		return err
 	}
@@ -108,7 +109,7 @@ func (f *eventsFlags) resolveNodes(ctx context.Context, a *app) error {
 	for i := range list {
 		past = append(past, nodesOfEvent(&list[i])...)
 	}
-	return a.resolveSelection(ctx, &f.selection, past...)
+	return a.ResolveSelection(ctx, &f.selection, past...)
 }
 
 func (a *app) events(ctx context.Context, f *eventsFlags) error {
@@ -116,20 +117,20 @@ func (a *app) events(ctx context.Context, f *eventsFlags) error {
 		return err
 	}
 	if !f.follow {
-		ctx, cancel := a.withTimeout(ctx)
+		ctx, cancel := a.WithTimeout(ctx)
 		defer cancel()
-		list, err := a.client().Events(ctx, f.since)
+		list, err := a.Client().Events(ctx, f.since)
 		if err != nil {
 			return err
 		}
 		list = slices.DeleteFunc(list, func(e publish.EventDocument) bool { return !f.matches(&e) })
 		return a.printEvents(list, true)
 	}
-	ctx, cancel := a.withOptionalTimeout(ctx)
+	ctx, cancel := a.WithOptionalTimeout(ctx)
 	defer cancel()
-	a.streaming = true
+	a.Streaming = true
 	first := true
-	for e, err := range a.client().Follow(ctx, f.since) {
+	for e, err := range a.Client().Follow(ctx, f.since) {
 		if err != nil {
 			return err
 		}
@@ -145,9 +146,9 @@ func (a *app) events(ctx context.Context, f *eventsFlags) error {
 }
 
 func (a *app) printEvents(list []publish.EventDocument, header bool) error {
-	if a.output == outputJSON {
+	if a.Output == command.OutputJSON {
 		for i := range list {
-			if err := a.json(list[i]); err != nil {
+			if err := a.JSON(list[i]); err != nil {
 				return err
 			}
 		}
@@ -156,7 +157,7 @@ func (a *app) printEvents(list []publish.EventDocument, header bool) error {
 	var titles []string
 	if header {
 		titles = []string{"NUMBER", "TIME", "KIND", "EPOCH", "ROUNDS", "LEADER", "CHANGE", "WHY"}
-		if a.output == outputWide {
+		if a.Output == command.OutputWide {
 			titles = append(titles, "BALLOT", "MISSED-VERDICT", "VERDICT-COMMIT", "COMMIT-INSTALL", "EVIDENCE")
 		}
 	}
@@ -164,7 +165,7 @@ func (a *app) printEvents(list []publish.EventDocument, header bool) error {
 	for i := range list {
 		rows = append(rows, a.eventRow(&list[i]))
 	}
-	return a.rows(titles, rows)
+	return a.Rows(titles, rows)
 }
 
 // eventTime is the format of an event's timestamp.
@@ -177,7 +178,7 @@ func (a *app) eventRow(e *publish.EventDocument) []string {
 	}
 	row := []string{
 		number, e.At.Format(eventTime), e.Kind,
-		formatEpochs(e), "-", dash(e.Leader), describeChange(e), dash(e.Why),
+		formatEpochs(e), "-", command.Dash(e.Leader), describeChange(e), command.Dash(e.Why),
 	}
 	if e.Level > 0 && e.Kind == protocol.EventRemoved.String() { // The node is still in the cluster's view.
 		row[7] = "top-level membership only: " + e.Why
@@ -185,8 +186,8 @@ func (a *app) eventRow(e *publish.EventDocument) []string {
 	if e.RoundsUsed > 0 {
 		row[4] = strconv.Itoa(e.RoundsUsed)
 	}
-	if a.output == outputWide {
-		row = append(row, dash(e.Ballot), formatElapsed(e.LastEvidenceNS, e.VerdictNS), formatElapsed(e.VerdictNS, e.CommitNS),
+	if a.Output == command.OutputWide {
+		row = append(row, command.Dash(e.Ballot), formatElapsed(e.LastEvidenceNS, e.VerdictNS), formatElapsed(e.VerdictNS, e.CommitNS),
 			formatElapsed(e.CommitNS, e.InstallNS), describeEvidence(e))
 	}
 	return row
@@ -207,7 +208,7 @@ func formatEpochs(e *publish.EventDocument) string {
 	case e.From != 0:
 		return fmt.Sprintf("%s%d", of, e.From)
 	}
-	return dash(of)
+	return command.Dash(of)
 }
 
 // describeChange lists the nodes that an event concerns, marked + if they joined, - if removed and ? if suspected.
@@ -228,7 +229,7 @@ func describeChange(e *publish.EventDocument) string {
 	if len(e.Nodes) > 0 {
 		parts = append(parts, hostlist.Fold(e.Nodes))
 	}
-	return dash(strings.Join(parts, " "))
+	return command.Dash(strings.Join(parts, " "))
 }
 
 // formatElapsed formats the time between two timestamps in nanoseconds. It returns "-" if either is 0, meaning unknown.
@@ -241,11 +242,11 @@ func formatElapsed(from, to uint64) string {
 
 func describeEvidence(e *publish.EventDocument) string {
 	if e.Finding != nil {
-		return dash(e.Finding.Evidence)
+		return command.Dash(e.Finding.Evidence)
 	}
 	var parts []string
 	for _, v := range e.Evidence {
 		parts = append(parts, v.Name+": "+v.Why)
 	}
-	return dash(strings.Join(parts, "; "))
+	return command.Dash(strings.Join(parts, "; "))
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -37,14 +38,14 @@ neither drains nor resumes a node for it.`,
   rollcall expect outage --all --for 30m --reason switches
   rollcall expect --finding kqzmwtra --for 30d --reason tunnel
   rollcall expect clear cn003`,
-		Args: exactly(0),
+		Args: command.Exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if finding != "" || duration != "" || why != "" {
 				return a.acknowledge(c.Context(), finding, duration, why)
 			}
-			ctx, cancel := a.withTimeout(c.Context())
+			ctx, cancel := a.WithTimeout(c.Context())
 			defer cancel()
-			list, err := a.client().Expected(ctx)
+			list, err := a.Client().Expected(ctx)
 			if err != nil {
 				return err
 			}
@@ -96,8 +97,8 @@ returns, and the nodes get no new VMs until you run rollcall vc undrain.`,
 		Example: `  rollcall expect down cn007 --for 2h --reason DIMMs --drain
   rollcall expect down 'rack3n[01-64]' --for 3d --reason "power"
   rollcall expect down cloud017 --until-back --reason terminated`,
-		Args:              exactly(1),
-		ValidArgsFunction: positional(a.completeNodes()),
+		Args:              command.Exactly(1),
+		ValidArgsFunction: command.Positional(a.CompleteNodes()),
 		RunE: func(c *cobra.Command, args []string) error {
 			of, err := parseDowntime(duration, untilBack)
 			if err != nil {
@@ -106,10 +107,10 @@ returns, and the nodes get no new VMs until you run rollcall vc undrain.`,
 			request := publish.Expectation{For: of, UntilBack: untilBack, Why: strings.TrimSpace(why), Force: force}
 			nodes, err := a.expect(c.Context(), args, false, request)
 			if err == nil && drain {
-				return a.drainHostsAmong(c.Context(), nodes)
+				return a.vms.DrainHostsAmong(c.Context(), nodes)
 			}
 			if err == nil {
-				a.warnAboutVMs(c.Context(), nodes)
+				a.vms.WarnAboutVMs(c.Context(), nodes)
 			}
 			return err
 		},
@@ -136,8 +137,8 @@ Views, leases and fences work as usual. If a node is still out of the view when 
 ends, its grace period starts then. To end it early, use rollcall expect clear --outage.`,
 		Example: `  rollcall expect outage 'rack3n[01-64]' --for 20m --reason firmware
   rollcall expect outage --all --for 1h --reason spines`,
-		Args:              atMost(1),
-		ValidArgsFunction: positional(a.completeNodes()),
+		Args:              command.AtMost(1),
+		ValidArgsFunction: command.Positional(a.CompleteNodes()),
 		RunE: func(c *cobra.Command, args []string) error {
 			of, err := parseDuration(duration)
 			if err == nil {
@@ -161,12 +162,12 @@ func (a *app) expectClearCommand() *cobra.Command {
 		Long: `End the announcement that nodes will be down or, with --outage, the announcement of their network
 outage. Nodes that are out of the view are shown as gone or left from now on.`,
 		Example:           "  rollcall expect clear cn007\n  rollcall expect clear --all --outage",
-		Args:              atMost(1),
-		ValidArgsFunction: positional(a.completeExpected),
+		Args:              command.AtMost(1),
+		ValidArgsFunction: command.Positional(a.completeExpected),
 		RunE: func(c *cobra.Command, args []string) error {
 			nodes, err := a.expect(c.Context(), args, all, publish.Expectation{Outage: outage, Finding: finding})
 			if err == nil && !outage && finding == "" {
-				a.warnAboutDrainedHosts(c.Context(), nodes)
+				a.vms.WarnAboutDrainedHosts(c.Context(), nodes)
 			}
 			return err
 		},
@@ -207,7 +208,7 @@ func parseDuration(text string) (time.Duration, error) {
 
 // expect sends an announcement about the node set in args, or about all nodes, and returns the names of the nodes.
 func (a *app) expect(ctx context.Context, args []string, all bool, o publish.Expectation) (nodes []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, commandTimeout))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.Timeout, command.RequestTimeout))
 	defer cancel()
 	if o.Finding == "" || all || len(args) > 0 {
 		if o.Nodes, err = a.announcedNodes(ctx, args, all); err != nil {
@@ -217,12 +218,12 @@ func (a *app) expect(ctx context.Context, args []string, all bool, o publish.Exp
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	warnings, err := a.client().Expect(ctx, o)
+	warnings, err := a.Client().Expect(ctx, o)
 	if err == nil {
-		a.note("%s", confirmation(o))
+		a.Note("%s", confirmation(o))
 	}
 	for _, w := range warnings {
-		a.note("%s", w)
+		a.Note("%s", w)
 	}
 	return o.Nodes, err
 }
@@ -253,17 +254,17 @@ func (a *app) announcedNodes(ctx context.Context, args []string, all bool) ([]st
 		return nil, errors.New("select the nodes either with a node set, such as 'cn[001-064]', or with --all")
 	}
 	if all {
-		d, err := a.client().View(ctx)
+		d, err := a.Client().View(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return memberNames(d), nil
+		return command.MemberNames(d), nil
 	}
-	nodes, err := expandNonEmpty(args[0])
+	nodes, err := command.ExpandNonEmpty(args[0])
 	if err != nil {
 		return nil, err
 	}
-	resolved, err := a.resolveNames(ctx, nodes)
+	resolved, err := a.ResolveNames(ctx, nodes)
 	if err != nil && a.areAnnounced(ctx, nodes) { // The configuration no longer lists them.
 		return nodes, nil
 	}
@@ -281,7 +282,7 @@ func (a *app) areAnnounced(ctx context.Context, nodes []string) bool {
 
 // expectedNodes returns the nodes that have an announcement, or nil if the daemon does not answer.
 func (a *app) expectedNodes(ctx context.Context) (names []string) {
-	list, _ := a.client().Expected(ctx)
+	list, _ := a.Client().Expected(ctx)
 	for i := range list {
 		names = append(names, list[i].Nodes...)
 	}
@@ -297,15 +298,15 @@ func describeEnd(e *publish.Expected) string {
 }
 
 func (a *app) printExpected(list []publish.ExpectedNodes) error {
-	switch a.output {
-	case outputJSON:
-		return a.json(list)
-	case outputNodeset:
+	switch a.Output {
+	case command.OutputJSON:
+		return a.JSON(list)
+	case command.OutputNodeset:
 		var names []string
 		for i := range list {
 			names = append(names, list[i].Nodes...)
 		}
-		return a.nodeset(names)
+		return a.Nodeset(names)
 	}
 	var rows [][]string
 	for _, e := range list {
@@ -315,14 +316,14 @@ func (a *app) printExpected(list []publish.ExpectedNodes) error {
 		} else if e.Finding != "" {
 			why = "finding " + e.Finding + ": " + why
 		}
-		rows = append(rows, []string{describeEnd(&e.Expected), e.By, strconv.Itoa(len(e.Nodes)), dash(hostlist.Fold(e.Nodes)), why})
+		rows = append(rows, []string{describeEnd(&e.Expected), e.By, strconv.Itoa(len(e.Nodes)), command.Dash(hostlist.Fold(e.Nodes)), why})
 	}
-	return a.rows([]string{"UNTIL", "BY", "NNODES", "NODELIST", "WHY"}, rows)
+	return a.Rows([]string{"UNTIL", "BY", "NNODES", "NODELIST", "WHY"}, rows)
 }
 
 // completeExpected completes the nodes that have an announcement.
 func (a *app) completeExpected(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
+	ctx, cancel := context.WithTimeout(c.Context(), command.CompletionTimeout)
 	defer cancel()
-	return completeList(typed, a.expectedNodes(ctx)), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+	return command.CompleteList(typed, a.expectedNodes(ctx)), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }

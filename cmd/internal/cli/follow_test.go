@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/cli/clitest"
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/control/protocol"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -23,9 +25,9 @@ func follow(t *testing.T, socket string, args ...string) (lines *bufio.Scanner, 
 	r, w := io.Pipe()
 	ctx, cancel := context.WithCancel(t.Context())
 	code := make(chan int, 1)
-	env := environment{stdout: w, stderr: io.Discard, getenv: func(string) string { return socket }}
+	env := command.Environment{Stdout: w, Stderr: io.Discard, Getenv: func(string) string { return socket }}
 	go func() {
-		code <- run(ctx, env, args)
+		code <- command.Run(ctx, env, commands, args)
 		w.Close()
 	}()
 	return bufio.NewScanner(r), func() int {
@@ -37,8 +39,8 @@ func follow(t *testing.T, socket string, args ...string) (lines *bufio.Scanner, 
 
 func TestWatchShowsEachChange(t *testing.T) {
 	for _, args := range [][]string{{"watch", "-o", "json"}, {"view", "--watch", "-o", "json"}} {
-		f := start(t)
-		lines, stop := follow(t, f.socket, args...)
+		f := clitest.Start(t)
+		lines, stop := follow(t, f.Socket, args...)
 		for epoch := uint64(7); epoch < 10; epoch++ {
 			if !lines.Scan() {
 				t.Fatalf("%v: ended before epoch %d", args, epoch)
@@ -47,22 +49,22 @@ func TestWatchShowsEachChange(t *testing.T) {
 			if err := json.Unmarshal(lines.Bytes(), &d); err != nil || d.Epoch != epoch {
 				t.Fatalf("%v: epoch %d, error %v, want epoch %d", args, d.Epoch, err, epoch)
 			}
-			f.set(func(d *publish.Document) { *d = document(epoch + 1) })
+			f.Set(func(d *publish.Document) { *d = clitest.Document(epoch + 1) })
 		}
-		if code := stop(); code != exitOK {
+		if code := stop(); code != command.ExitOK {
 			t.Errorf("%v: interrupted: exit %d", args, code)
 		}
 	}
 }
 
 func TestWatchNodeset(t *testing.T) {
-	f := start(t)
-	lines, stop := follow(t, f.socket, "watch", "-o", "nodeset", "-s", "alive")
+	f := clitest.Start(t)
+	lines, stop := follow(t, f.Socket, "watch", "-o", "nodeset", "-s", "alive")
 	for _, want := range []string{"cn[001,003]", "cn003"} {
 		if !lines.Scan() || lines.Text() != want {
 			t.Fatalf("got %q, want %q", lines.Text(), want)
 		}
-		f.set(func(d *publish.Document) {
+		f.Set(func(d *publish.Document) {
 			members := append([]publish.Member(nil), d.Members...)
 			members[0].State = view.Suspect
 			d.Members = members
@@ -83,36 +85,36 @@ func TestEventsAcceptEveryKind(t *testing.T) {
 }
 
 func TestEventsFollow(t *testing.T) {
-	f := start(t)
-	lines, stop := follow(t, f.socket, "events", "--watch", "--since", "3", "-o", "json")
+	f := clitest.Start(t)
+	lines, stop := follow(t, f.Socket, "events", "--watch", "--since", "3", "-o", "json")
 	for number := uint64(4); number < 7; number++ {
 		var e publish.EventDocument
 		if !lines.Scan() || json.Unmarshal(lines.Bytes(), &e) != nil || e.Number != number {
 			t.Fatalf("got %q, want event %d", lines.Text(), number)
 		}
-		f.mu.Lock()
-		f.events = append(f.events, publish.EventDocument{Number: number + 1, Kind: "installed"})
-		f.mu.Unlock()
+		f.Mu.Lock()
+		f.History = append(f.History, publish.EventDocument{Number: number + 1, Kind: "installed"})
+		f.Mu.Unlock()
 		f.Raise()
 	}
 	stop()
 }
 
 func TestWaitEndsWhenTheStateIsReached(t *testing.T) {
-	f := start(t)
-	ended := make(chan result, 1)
-	go func() { ended <- invoke(t.Context(), f.socket, "wait", "cn[001-003]", "alive") }()
+	f := clitest.Start(t)
+	ended := make(chan clitest.Result, 1)
+	go func() { ended <- invoke(t.Context(), f.Socket, "wait", "cn[001-003]", "alive") }()
 	// Only the last of these views ends the wait, regardless of when the command starts.
-	f.set(func(d *publish.Document) { d.Valid = false })
-	f.set(func(d *publish.Document) {
-		*d = document(8)
+	f.Set(func(d *publish.Document) { d.Valid = false })
+	f.Set(func(d *publish.Document) {
+		*d = clitest.Document(8)
 		members := append([]publish.Member(nil), d.Members...)
 		for i := range members {
 			members[i].State = view.Alive
 		}
 		d.Members = members
 	})
-	if r := <-ended; r.code != exitOK || r.out != "" || r.errors != "" {
+	if r := <-ended; r.Code != command.ExitOK || r.Stdout != "" || r.Stderr != "" {
 		t.Errorf("wait: %v", r)
 	}
 }
@@ -135,47 +137,47 @@ func TestWaitCountsExcludedNodeAsGone(t *testing.T) {
 }
 
 func TestWaitAnyNeedsOneNodeInAValidView(t *testing.T) {
-	f := start(t)
-	if r := invoke(t.Context(), f.socket, "wait", "--any", "cn[001-004]", "gone", "-t", "1m"); r.code != exitOK || r.out != "cn004\n" {
+	f := clitest.Start(t)
+	if r := invoke(t.Context(), f.Socket, "wait", "--any", "cn[001-004]", "gone", "-t", "1m"); r.Code != command.ExitOK || r.Stdout != "cn004\n" {
 		t.Errorf("with one gone node: %v", r)
 	}
-	if r := invoke(t.Context(), f.socket, "wait", "--any", "cn[001-003]", "gone", "-t", "300ms"); r.code != exitTimeout || r.out != "" {
+	if r := invoke(t.Context(), f.Socket, "wait", "--any", "cn[001-003]", "gone", "-t", "300ms"); r.Code != command.ExitTimeout || r.Stdout != "" {
 		t.Errorf("without a gone node: %v", r)
 	}
-	f.set(func(d *publish.Document) { d.Valid = false })
-	if r := invoke(t.Context(), f.socket, "wait", "--any", "cn[001-004]", "gone", "-t", "300ms"); r.code != exitTimeout || r.out != "" {
+	f.Set(func(d *publish.Document) { d.Valid = false })
+	if r := invoke(t.Context(), f.Socket, "wait", "--any", "cn[001-004]", "gone", "-t", "300ms"); r.Code != command.ExitTimeout || r.Stdout != "" {
 		t.Errorf("with an invalid view: %v", r)
 	}
 }
 
 func TestWaitTimesOut(t *testing.T) {
-	f := start(t)
-	r := invoke(t.Context(), f.socket, "wait", "cn[001-004]", "alive", "-t", "300ms")
-	if r.code != exitTimeout {
-		t.Fatalf("exit %d, want %d", r.code, exitTimeout)
+	f := clitest.Start(t)
+	r := invoke(t.Context(), f.Socket, "wait", "cn[001-004]", "alive", "-t", "300ms")
+	if r.Code != command.ExitTimeout {
+		t.Fatalf("exit %d, want %d", r.Code, command.ExitTimeout)
 	}
 	for _, want := range []string{"cn002 stale", "cn004 gone"} {
-		if !strings.Contains(r.errors, want) {
-			t.Errorf("%q does not say %q", r.errors, want)
+		if !strings.Contains(r.Stderr, want) {
+			t.Errorf("%q does not say %q", r.Stderr, want)
 		}
 	}
-	f.set(func(d *publish.Document) { d.Valid = false })
-	if r := invoke(t.Context(), f.socket, "wait", "cn001", "alive", "-t", "300ms"); r.code != exitTimeout ||
-		!strings.Contains(r.errors, "not valid") {
+	f.Set(func(d *publish.Document) { d.Valid = false })
+	if r := invoke(t.Context(), f.Socket, "wait", "cn001", "alive", "-t", "300ms"); r.Code != command.ExitTimeout ||
+		!strings.Contains(r.Stderr, "not valid") {
 		t.Errorf("with an invalid view: %v", r)
 	}
 }
 
 func TestStatusRefreshes(t *testing.T) {
-	f := start(t)
-	lines, stop := follow(t, f.socket, "status", "--watch", "-o", "json")
+	f := clitest.Start(t)
+	lines, stop := follow(t, f.Socket, "status", "--watch", "-o", "json")
 	for range 2 {
 		var d publish.StatusDocument
 		if !lines.Scan() || json.Unmarshal(lines.Bytes(), &d) != nil || d.Node != "cn001" {
 			t.Fatalf("got %q", lines.Text())
 		}
 	}
-	if code := stop(); code != exitOK {
+	if code := stop(); code != command.ExitOK {
 		t.Errorf("interrupted: exit %d", code)
 	}
 }
@@ -189,15 +191,15 @@ func TestCommandsOutliveTheDaemon(t *testing.T) {
 		{"watch", `"epoch":99,`}, {"view --watch", `"epoch":99,`}, {"events --watch", `"number":99,`},
 		{"status --watch", ""}, {"tree --watch", ""}, {"vc list --watch", ""},
 	} {
-		f := start(t)
-		lines, stop := follow(t, f.socket, append(strings.Fields(c.command), "-o", "json")...)
+		f := clitest.Start(t)
+		lines, stop := follow(t, f.Socket, append(strings.Fields(c.command), "-o", "json")...)
 		if !lines.Scan() {
 			t.Fatalf("%s: exited immediately", c.command)
 		}
-		f.stop()
-		f.doc.Epoch, f.events = 99, append(f.events, publish.EventDocument{Number: 99})
+		f.Stop()
+		f.Doc.Epoch, f.History = 99, append(f.History, publish.EventDocument{Number: 99})
 		back := make(chan struct{})
-		time.AfterFunc(2*refreshInterval, func() { f.serve(t); close(back) }) // Until then, the command's requests fail.
+		time.AfterFunc(2*command.RefreshInterval, func() { f.Serve(t); close(back) }) // Until then, the command's requests fail.
 		for n := 0; c.next != "" || n < looks; n++ {
 			if !lines.Scan() {
 				t.Fatalf("%s: exited when the daemon stopped", c.command)
@@ -207,7 +209,7 @@ func TestCommandsOutliveTheDaemon(t *testing.T) {
 			}
 		}
 		<-back
-		if code := stop(); code != exitOK {
+		if code := stop(); code != command.ExitOK {
 			t.Errorf("%s: interrupted: exit %d", c.command, code)
 		}
 	}
@@ -216,35 +218,35 @@ func TestCommandsOutliveTheDaemon(t *testing.T) {
 // TestWaitOutlivesTheDaemon checks that a restart of the daemon ends neither wait nor vc wait.
 func TestWaitOutlivesTheDaemon(t *testing.T) {
 	t.Parallel()
-	f := start(t)
-	ended := make(chan result, 1)
-	go func() { ended <- invoke(t.Context(), f.socket, "wait", "cn001", "gone", "-t", "1m") }()
-	f.mu.Lock()
-	for f.viewRequests == 0 {
-		f.mu.Unlock()
+	f := clitest.Start(t)
+	ended := make(chan clitest.Result, 1)
+	go func() { ended <- invoke(t.Context(), f.Socket, "wait", "cn001", "gone", "-t", "1m") }()
+	f.Mu.Lock()
+	for f.ViewRequests == 0 {
+		f.Mu.Unlock()
 		time.Sleep(time.Millisecond)
-		f.mu.Lock()
+		f.Mu.Lock()
 	}
-	f.mu.Unlock()
-	f.stop()
-	f.doc.Members = append([]publish.Member{}, f.doc.Members...)
-	f.doc.Members[0].State = view.Gone
-	f.serve(t)
-	if r := <-ended; r.code != exitOK {
+	f.Mu.Unlock()
+	f.Stop()
+	f.Doc.Members = append([]publish.Member{}, f.Doc.Members...)
+	f.Doc.Members[0].State = view.Gone
+	f.Serve(t)
+	if r := <-ended; r.Code != command.ExitOK {
 		t.Errorf("wait: %v", r)
 	}
-	go func() { ended <- invoke(t.Context(), f.socket, "vc", "wait", "mpi", "-t", "3s") }()
-	time.Sleep(refreshInterval / 2)
-	f.stop()
-	f.serve(t)
-	if r := <-ended; r.code != exitTimeout {
+	go func() { ended <- invoke(t.Context(), f.Socket, "vc", "wait", "mpi", "-t", "3s") }()
+	time.Sleep(command.RefreshInterval / 2)
+	f.Stop()
+	f.Serve(t)
+	if r := <-ended; r.Code != command.ExitTimeout {
 		t.Errorf("vc wait: %v", r)
 	}
 }
 
 // TestSlowReaderOfAPipeGetsTheNewest checks that a slow reader gets the newest view after at most a few buffered ones.
 func TestSlowReaderOfAPipeGetsTheNewest(t *testing.T) {
-	f := start(t)
+	f := clitest.Start(t)
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -254,7 +256,7 @@ func TestSlowReaderOfAPipeGetsTheNewest(t *testing.T) {
 	ended := make(chan int)
 	go func() {
 		defer w.Close()
-		ended <- run(ctx, environment{stdout: w, stderr: io.Discard, getenv: func(string) string { return f.socket }},
+		ended <- command.Run(ctx, command.Environment{Stdout: w, Stderr: io.Discard, Getenv: func(string) string { return f.Socket }}, commands,
 			[]string{"watch", "-o", "json"})
 	}()
 	lines := bufio.NewReader(r)
@@ -263,7 +265,7 @@ func TestSlowReaderOfAPipeGetsTheNewest(t *testing.T) {
 	}
 	const last = 300
 	for epoch := uint64(8); epoch <= last; epoch++ {
-		f.set(func(d *publish.Document) { *d = document(epoch) })
+		f.Set(func(d *publish.Document) { *d = clitest.Document(epoch) })
 		time.Sleep(time.Millisecond) // The pause lets the command see most of the views.
 	}
 	old := 0

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -10,12 +9,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/view/publish"
 )
 
 func (a *app) groupCommand() *cobra.Command {
 	var (
-		of    selection
+		of    command.Selection
 		watch bool
 	)
 	c := &cobra.Command{
@@ -25,59 +25,59 @@ func (a *app) groupCommand() *cobra.Command {
 is a slot (a member's number in the group). ECHO is the age of the last heartbeat reply, and AGENT
 is how long the member's daemon has been silent.`,
 		Example:           "  rollcall group\n  rollcall group rack7\n  rollcall group -o wide -s suspect",
-		Args:              atMost(1),
-		ValidArgsFunction: positional(a.completeGroup),
+		Args:              command.AtMost(1),
+		ValidArgsFunction: command.Positional(a.CompleteGroup),
 		RunE: func(c *cobra.Command, args []string) error {
-			which, err := optionalName(args)
+			which, err := command.OptionalName(args)
 			if err != nil {
 				return err
 			}
-			if err := of.parse(c); err != nil {
+			if err := of.Parse(c); err != nil {
 				return err
 			}
-			return a.showOrWatch(c.Context(), watch, func(ctx context.Context) error { return a.group(ctx, which, &of) })
+			return a.ShowOrWatch(c.Context(), watch, func(ctx context.Context) error { return a.group(ctx, which, &of) })
 		},
 	}
-	of.flags(a, c)
-	watchFlag(c, &watch, "refresh the output every second")
+	of.Flags(a.App, c)
+	command.WatchFlag(c, &watch, "refresh the output every second")
 	return c
 }
 
-func (a *app) group(ctx context.Context, which string, of *selection) error {
-	g, err := a.inquirer().Group(ctx, which)
+func (a *app) group(ctx context.Context, which string, of *command.Selection) error {
+	g, err := a.Inquirer().Group(ctx, which)
 	if err != nil {
 		return err
 	}
-	if err := a.resolveSelection(ctx, of); err != nil {
+	if err := a.ResolveSelection(ctx, of); err != nil {
 		return err
 	}
 	if g.Unanswered {
-		a.note("%s", unansweredNote(publish.GroupLabel(g.Name, g.Group)))
+		a.Note("%s", command.UnansweredNote(publish.GroupLabel(g.Name, g.Group)))
 	}
 	var members []publish.GroupEntry
 	var names []string
 	for _, m := range g.Members {
-		if of.matches(m.Name, m.State) {
+		if of.Matches(m.Name, m.State) {
 			members = append(members, m)
 			names = append(names, m.Name)
 		}
 	}
-	switch a.output {
-	case outputJSON:
+	switch a.Output {
+	case command.OutputJSON:
 		g.Members = members
-		return a.json(g)
-	case outputNodeset:
-		return a.nodeset(names)
+		return a.JSON(g)
+	case command.OutputNodeset:
+		return a.Nodeset(names)
 	}
-	if !a.noHeader {
-		fmt.Fprintf(a.stdout, "cluster %s, instance %d, level %d, group %d%s: %s\n",
+	if !a.NoHeader {
+		fmt.Fprintf(a.Stdout, "cluster %s, instance %d, level %d, group %d%s: %s\n",
 			g.Cluster, g.Instance, g.Level, g.Group, inBrackets(g.Name), groupHeading(g))
 	}
 	if g.Role == publish.RoleOther && g.Committed == 0 {
 		return nil
 	}
 	header := []string{"SLOT", "NAME", "STATE", "MISSED", "ECHO", "AGENT", "RTT", "ACCEPTED", "COMMITTED"}
-	if a.output == outputWide {
+	if a.Output == command.OutputWide {
 		header = append(header, "INCARNATION", "ADDRESSES")
 	}
 	header = append(header, "SINCE") // SINCE comes last so that the columns that scripts read keep their positions.
@@ -85,18 +85,18 @@ func (a *app) group(ctx context.Context, which string, of *selection) error {
 	for i := range members {
 		rows = append(rows, a.groupRow(&members[i]))
 	}
-	return a.rows(header, rows)
+	return a.Rows(header, rows)
 }
 
 func groupHeading(g *publish.GroupDocument) string {
 	switch {
 	case g.Role != publish.RoleOther:
 		return fmt.Sprintf("%s; leader %s, ballot %s, round %d, accepted %d, committed %d, quorum %d",
-			g.Role, dash(g.Leader), g.Ballot, g.Round, g.Accepted, g.Committed, g.Quorum)
+			g.Role, command.Dash(g.Leader), g.Ballot, g.Round, g.Accepted, g.Committed, g.Quorum)
 	case g.Committed == 0:
 		return "not in the cluster view; rollcall tree shows its nodes"
 	}
-	return fmt.Sprintf("%s; leader %s, ballot %s, committed %d, quorum %d", g.Role, dash(g.Leader), g.Ballot, g.Committed, g.Quorum)
+	return fmt.Sprintf("%s; leader %s, ballot %s, committed %d, quorum %d", g.Role, command.Dash(g.Leader), g.Ballot, g.Committed, g.Quorum)
 }
 
 func (a *app) groupRow(m *publish.GroupEntry) []string {
@@ -112,8 +112,8 @@ func (a *app) groupRow(m *publish.GroupEntry) []string {
 	if m.Committed != 0 || m.Accepted != 0 {
 		row[7], row[8] = strconv.FormatUint(m.Accepted, 10), strconv.FormatUint(m.Committed, 10)
 	}
-	if a.output == outputWide {
-		row = append(row, dash(m.Incarnation), dash(strings.Join(m.Addresses, ",")))
+	if a.Output == command.OutputWide {
+		row = append(row, command.Dash(m.Incarnation), command.Dash(strings.Join(m.Addresses, ",")))
 	}
 	return append(row, publish.When(m.Since))
 }
@@ -140,5 +140,3 @@ func inBrackets(name string) string {
 	}
 	return " (" + name + ")"
 }
-
-func dash(s string) string { return cmp.Or(s, "-") }

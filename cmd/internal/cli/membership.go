@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -39,11 +40,11 @@ shutdown should pass the flag.
 The host's VMs restart elsewhere after the grace period, except those with local disks.
 With --drain they are live-migrated first, and the node stays if one of them cannot be moved.`,
 		Example: "  rollcall leave\n  rollcall leave --drain\n  rollcall leave --until-start && systemctl stop rollcalld",
-		Args:    exactly(0),
+		Args:    command.Exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			untilStart = untilStart || hostIsShuttingDown(c.Context())
 			if drain {
-				if err := a.drainSelf(c.Context()); err != nil {
+				if err := a.vms.DrainSelf(c.Context()); err != nil {
 					return fmt.Errorf("this node has not left: %w", err)
 				}
 			}
@@ -56,32 +57,19 @@ With --drain they are live-migrated first, and the node stays if one of them can
 	return c
 }
 
-// drainSelf migrates this host's VMs away. It then undrains the host, so that the host can run VMs again after it
-// rejoins.
-func (a *app) drainSelf(ctx context.Context) error {
-	s, err := a.client().Status(ctx)
-	if err != nil {
-		return err
-	}
-	if err := a.drain(ctx, s.Node); err != nil {
-		return err
-	}
-	return a.sendVMRequest(ctx, publish.VirtualOrder{Kind: "undrain", Names: s.Node}, "leaving")
-}
-
 // warnBeforeLeaving says if the cluster loses its quorum without this node, and can list the VMs that run here.
 func (a *app) warnBeforeLeaving(ctx context.Context, listVMs bool) {
 	brief, cancel := context.WithTimeout(ctx, time.Second) // A host that shuts down has little time to leave.
 	defer cancel()
-	s, err := a.client().Status(brief)
+	s, err := a.Client().Status(brief)
 	if err != nil { // If the daemon is unreachable, the leave request reports that.
 		return
 	}
 	if s.LeaveWarning != "" {
-		a.note("%s", s.LeaveWarning)
+		a.Note("%s", s.LeaveWarning)
 	}
 	if listVMs {
-		a.warnAboutVMs(ctx, []string{s.Node})
+		a.vms.WarnAboutVMs(ctx, []string{s.Node})
 	}
 }
 
@@ -95,21 +83,17 @@ func hostIsShuttingDown(ctx context.Context) bool {
 	return strings.TrimSpace(string(state)) == "stopping"
 }
 
-// commandTimeout is the default timeout of a command that changes the daemon's state. It exceeds the time for which the
-// daemon waits for its peers and its disk, because the daemon's error is more specific.
-const commandTimeout = 30 * time.Second
-
 func (a *app) leave(ctx context.Context, untilStart bool) error {
-	within := cmp.Or(a.timeout, commandTimeout)
+	within := cmp.Or(a.Timeout, command.RequestTimeout)
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	daemon := a.client()
+	daemon := a.Client()
 	err := daemon.Do(ctx, publish.Order{Verb: publish.Leave, UntilStart: untilStart})
 	if err != nil && !isUnsaved(err) {
 		return err
 	}
 	if untilStart { // Do not wait for a daemon that restarts from now on, because it would rejoin.
-		daemon = publish.NewClient(a.socket)
+		daemon = publish.NewClient(a.Socket)
 	}
 	waitErr := awaitLeft(ctx, daemon, within)
 	if err != nil && waitErr != nil {
@@ -143,7 +127,7 @@ func awaitLeft(ctx context.Context, daemon *publish.Client, within time.Duration
 }
 
 func (a *app) joinCommand() *cobra.Command {
-	return a.simpleCommand(publish.Join, &cobra.Command{
+	return a.SimpleCommand(publish.Join, &cobra.Command{
 		Use:   "join",
 		Short: "Rejoin the cluster after rollcall leave",
 		Long: "Make this node rejoin the cluster after rollcall leave or rollcall shutdown. A node that was\n" +
@@ -168,7 +152,7 @@ If this node has no valid view, you must confirm by typing the cluster's name. T
 ends without a quorum. Warning: first make sure that the missing nodes are really down. If they are
 only cut off, they continue beside the next instance. See docs/troubleshoot.md.`,
 		Example: "  rollcall shutdown",
-		Args:    exactly(0),
+		Args:    command.Exactly(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return a.shutdown(c.Context(), confirmed) },
 	}
 	c.Flags().StringVar(&confirmed, "confirm", "", confirmUsage)
@@ -183,7 +167,7 @@ func (a *app) shutdown(ctx context.Context, confirmed string) error {
 	if err != nil {
 		return err
 	}
-	return a.sendRequest(ctx, publish.Order{Verb: publish.Shutdown, Force: !s.Valid}, "shutting down the cluster")
+	return a.SendRequest(ctx, publish.Order{Verb: publish.Shutdown, Force: !s.Valid}, "shutting down the cluster")
 }
 
 func (a *app) foundCommand() *cobra.Command {
@@ -207,7 +191,7 @@ A lost founder must never start again with its state_dir. See docs/troubleshoot.
 	}
 	c.Flags().Uint32Var(&abandon, "abandon", 0, "the lost `INSTANCE`; all earlier instances are abandoned too")
 	c.Flags().BoolVar(&force, "force", false, "abandon the instance even if members still run it, which removes them from it")
-	return a.requestCommand(func() (publish.Order, error) {
+	return a.RequestCommand(func() (publish.Order, error) {
 		if abandon == 0 {
 			return publish.Order{}, errors.New("specify the lost instance with --abandon INSTANCE; rollcall status shows its number")
 		}
@@ -228,56 +212,27 @@ count. A quarantine also ends by itself after ten minutes, and lasts twice as lo
 A removed node is on probation while its link loses too many probes. The link is tested again after
 1 second for the first five retries, then after 10 seconds, after 20, and so on.`,
 		Example:           "  rollcall view -s quarantined,probation\n  rollcall readmit cn007",
-		Args:              exactly(1),
-		ValidArgsFunction: positional(a.completeNodes(view.Quarantined, view.Probation)),
+		Args:              command.Exactly(1),
+		ValidArgsFunction: command.Positional(a.CompleteNodes(view.Quarantined, view.Probation)),
 		RunE: func(c *cobra.Command, args []string) error {
-			nodes, err := expandNonEmpty(args[0])
+			nodes, err := command.ExpandNonEmpty(args[0])
 			if err != nil {
 				return err
 			}
-			ctx, cancel := a.withTimeout(c.Context())
+			ctx, cancel := a.WithTimeout(c.Context())
 			defer cancel()
-			if nodes, err = a.resolveNames(ctx, nodes); err != nil {
+			if nodes, err = a.ResolveNames(ctx, nodes); err != nil {
 				return err
 			}
 			for _, node := range nodes {
-				if err := a.client().Do(ctx, publish.Order{Verb: publish.Readmit, Node: node}); err != nil {
+				if err := a.Client().Do(ctx, publish.Order{Verb: publish.Readmit, Node: node}); err != nil {
 					return err
 				}
 			}
-			a.note("readmitted; rollcall wait %s alive returns once they are members", hostlist.Fold(nodes))
+			a.Note("readmitted; rollcall wait %s alive returns once they are members", hostlist.Fold(nodes))
 			return nil
 		},
 	}
-}
-
-// simpleCommand completes c so that it sends a verb without arguments to the daemon and then prints done.
-func (a *app) simpleCommand(verb publish.Verb, c *cobra.Command, done string) *cobra.Command {
-	return a.requestCommand(func() (publish.Order, error) { return publish.Order{Verb: verb}, nil }, c, done)
-}
-
-// requestCommand is like simpleCommand, but builds the request after the flags are parsed.
-func (a *app) requestCommand(request func() (publish.Order, error), c *cobra.Command, done string) *cobra.Command {
-	c.Args = exactly(0)
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		o, err := request()
-		if err != nil {
-			return err
-		}
-		return a.sendRequest(c.Context(), o, done)
-	}
-	return c
-}
-
-// sendRequest sends a request to the daemon, and prints done once the daemon has accepted it.
-func (a *app) sendRequest(ctx context.Context, o publish.Order, done string) error {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(a.timeout, commandTimeout))
-	defer cancel()
-	if err := a.client().Do(ctx, o); err != nil {
-		return err
-	}
-	a.note("%s", done)
-	return nil
 }
 
 // lineMax limits the length in bytes of a typed confirmation.
@@ -302,7 +257,7 @@ Warning: first make sure that the missing voters are really down. If they are on
 sides may continue and disagree. A lost founder must never start again with its state_dir. See
 docs/troubleshoot.md.`,
 		Example: "  rollcall status\n  rollcall recover",
-		Args:    exactly(0),
+		Args:    command.Exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return a.recover(c.Context(), confirmed)
 		},
@@ -319,25 +274,25 @@ func (a *app) recover(ctx context.Context, confirmed string) error {
 	if err != nil {
 		return err
 	}
-	return a.sendRequest(ctx, publish.Order{Verb: publish.Recover}, "accepted; rollcall status shows what this node is still waiting for")
+	return a.SendRequest(ctx, publish.Order{Verb: publish.Recover}, "accepted; rollcall status shows what this node is still waiting for")
 }
 
 // currentStatus fetches the node's status with a timeout of its own, so that the user has time to type afterward.
 func (a *app) currentStatus(ctx context.Context) (*publish.StatusDocument, error) {
-	ctx, cancel := a.withTimeout(ctx)
+	ctx, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	return a.client().Status(ctx)
+	return a.Client().Status(ctx)
 }
 
 // confirm checks that confirmed is the cluster's name. If confirmed is empty, it states the command's effect and asks
 // for the name.
 func (a *app) confirm(s *publish.StatusDocument, confirmed, effect string) (err error) {
 	if confirmed == "" {
-		a.note("Node %s: %s", s.Node, describeView(s))
+		a.Note("Node %s: %s", s.Node, describeView(s))
 		if s.Awaiting != "" {
-			a.note("Waiting: %s", s.Awaiting)
+			a.Note("Waiting: %s", s.Awaiting)
 		}
-		fmt.Fprintf(a.stderr, "%s Type the cluster's name to continue: ", effect)
+		fmt.Fprintf(a.Stderr, "%s Type the cluster's name to continue: ", effect)
 		if confirmed, err = a.readLine(); err != nil {
 			return err
 		}
@@ -350,10 +305,10 @@ func (a *app) confirm(s *publish.StatusDocument, confirmed, effect string) (err 
 
 // readLine reads one line from standard input.
 func (a *app) readLine() (string, error) {
-	if a.stdin == nil {
+	if a.Stdin == nil {
 		return "", errors.New("cannot prompt without standard input; give --confirm with the cluster's name")
 	}
-	s, err := bufio.NewReader(io.LimitReader(a.stdin, lineMax)).ReadString('\n')
+	s, err := bufio.NewReader(io.LimitReader(a.Stdin, lineMax)).ReadString('\n')
 	if err != nil && s == "" {
 		return "", fmt.Errorf("no confirmation was entered, so nothing was changed (%w)", err)
 	}

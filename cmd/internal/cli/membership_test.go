@@ -7,7 +7,10 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
+	"rollcall/cmd/internal/cli/clitest"
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/tests/must"
 	"rollcall/view/publish"
 )
@@ -35,29 +38,29 @@ func TestHostIsShuttingDown(t *testing.T) {
 func TestRebootOfBusyHostIsNoPermanentLeave(t *testing.T) {
 	unit, err := os.ReadFile("../packaging/rollcalld.service")
 	must.Do(t, err)
-	command := regexp.MustCompile(`(?m)^ExecStop=.* rollcall (.*)'$`).FindSubmatch(unit)
-	if command == nil {
+	match := regexp.MustCompile(`(?m)^ExecStop=.* rollcall (.*)'$`).FindSubmatch(unit)
+	if match == nil {
 		t.Fatal("the unit runs no rollcall command when it stops")
 	}
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
 	must.Do(t, os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\nexec /bin/sleep 10\n"), 0o700))
 
-	f := start(t)
+	f := clitest.Start(t)
 	var out bytes.Buffer
-	env := environment{stdout: &out, stderr: &out, getenv: func(string) string { return f.socket }}
-	code := run(t.Context(), env, strings.Fields(string(command[1])))
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if code != exitOK || len(f.requests) != 1 || f.requests[0].Verb != publish.Leave || !f.requests[0].UntilStart {
-		t.Errorf("rollcall %s: exit %d with requests %+v, want one request to leave until the next start\n%s", command[1], code, f.requests, &out)
+	env := command.Environment{Stdout: &out, Stderr: &out, Getenv: func(string) string { return f.Socket }}
+	code := command.Run(t.Context(), env, commands, strings.Fields(string(match[1])))
+	f.Mu.Lock()
+	defer f.Mu.Unlock()
+	if code != command.ExitOK || len(f.Requests) != 1 || f.Requests[0].Verb != publish.Leave || !f.Requests[0].UntilStart {
+		t.Errorf("rollcall %s: exit %d with requests %+v, want one request to leave until the next start\n%s", match[1], code, f.Requests, &out)
 	}
 }
 
 func TestLeaveSaysThatItCostsTheQuorum(t *testing.T) {
-	f := start(t)
-	f.leaveWarning = "no view is valid without cn001"
-	if r := invoke(t.Context(), f.socket, "leave", "--until-start"); r.code != exitOK || !strings.Contains(r.errors, f.leaveWarning) {
+	f := clitest.Start(t)
+	f.LeaveWarning = "no view is valid without cn001"
+	if r := invoke(t.Context(), f.Socket, "leave", "--until-start"); r.Code != command.ExitOK || !strings.Contains(r.Stderr, f.LeaveWarning) {
 		t.Error(r)
 	}
 }
@@ -65,17 +68,29 @@ func TestLeaveSaysThatItCostsTheQuorum(t *testing.T) {
 // TestRecoverRequiresClusterName checks that recover sends its request only after the user types the cluster's name.
 func TestRecoverRequiresClusterName(t *testing.T) {
 	for typed, sent := range map[string]bool{"tofu\n": true, " tofu ": true, "yes\n": false, "": false, strings.Repeat("tofu", 100): false} {
-		f := start(t)
+		f := clitest.Start(t)
 		var out, errs bytes.Buffer
-		env := environment{stdin: strings.NewReader(typed), stdout: &out, stderr: &errs, getenv: func(string) string { return f.socket }}
-		code := run(t.Context(), env, []string{"recover"})
-		f.mu.Lock()
-		if (code == exitOK) != sent || (len(f.requests) == 1 && f.requests[0].Verb == publish.Recover) != sent {
-			t.Errorf("typed %.20q: exit %d, requests %v\n%s", typed, code, f.requests, &errs)
+		env := command.Environment{Stdin: strings.NewReader(typed), Stdout: &out, Stderr: &errs, Getenv: func(string) string { return f.Socket }}
+		code := command.Run(t.Context(), env, commands, []string{"recover"})
+		f.Mu.Lock()
+		if (code == command.ExitOK) != sent || (len(f.Requests) == 1 && f.Requests[0].Verb == publish.Recover) != sent {
+			t.Errorf("typed %.20q: exit %d, requests %v\n%s", typed, code, f.Requests, &errs)
 		}
-		f.mu.Unlock()
+		f.Mu.Unlock()
 		if !strings.Contains(errs.String(), "Type the cluster's name") {
 			t.Errorf("no prompt was shown: %s", &errs)
+		}
+	}
+}
+
+// A script may run a command right after it has started the daemon, so no command may give up at the first attempt.
+func TestLeaveWaitsForStartingDaemon(t *testing.T) {
+	t.Parallel()
+	for _, args := range [][]string{{"leave"}, {"leave", "--until-start"}} {
+		began := time.Now()
+		r := invoke(t.Context(), filepath.Join(t.TempDir(), "socket"), args...)
+		if waited := time.Since(began); r.Code != command.ExitUnreachable || waited < time.Second {
+			t.Errorf("%v gave up after %v: %v", args, waited, r)
 		}
 	}
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/cli/command"
+	"rollcall/cmd/internal/cli/describe"
 	"rollcall/view/publish"
 )
 
@@ -25,31 +27,31 @@ func (a *app) nodeCommand() *cobra.Command {
 heartbeat replies, keys and events. The default is this node, for which the output also lists the
 host checks, and counts rejected frames and RPCs.`,
 		Example:           "  rollcall node\n  rollcall node cn007 -o wide",
-		Args:              atMost(1),
-		ValidArgsFunction: positional(a.completeNode),
+		Args:              command.AtMost(1),
+		ValidArgsFunction: command.Positional(a.CompleteNode),
 		RunE: func(c *cobra.Command, args []string) error {
-			name, err := optionalName(args)
+			name, err := command.OptionalName(args)
 			if err != nil {
 				return err
 			}
-			return a.showOrWatch(c.Context(), watch, func(ctx context.Context) error { return a.node(ctx, name) })
+			return a.ShowOrWatch(c.Context(), watch, func(ctx context.Context) error { return a.node(ctx, name) })
 		},
 	}
-	watchFlag(c, &watch, "refresh the output every second")
+	command.WatchFlag(c, &watch, "refresh the output every second")
 	return c
 }
 
 // fetchNode requests a node's details. It also accepts the name in another case or with another domain.
 func (a *app) fetchNode(ctx context.Context, name string) (*publish.NodeDocument, error) {
-	n, err := a.inquirer().Node(ctx, name)
+	n, err := a.Inquirer().Node(ctx, name)
 	if refused := new(publish.APIError); errors.As(err, &refused) && refused.Status == http.StatusNotFound {
 		var resolved []string
-		if resolved, err = a.resolveNames(ctx, []string{name}); err == nil {
-			n, err = a.inquirer().Node(ctx, resolved[0])
+		if resolved, err = a.ResolveNames(ctx, []string{name}); err == nil {
+			n, err = a.Inquirer().Node(ctx, resolved[0])
 		}
 	}
 	if err == nil && n.Unanswered {
-		a.note("%s", unansweredNote("the group of "+n.Name))
+		a.Note("%s", command.UnansweredNote("the group of "+n.Name))
 	}
 	return n, err
 }
@@ -59,11 +61,11 @@ func (a *app) node(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	switch a.output {
-	case outputJSON:
-		return a.json(n)
-	case outputNodeset:
-		_, err := fmt.Fprintln(a.stdout, n.Name)
+	switch a.Output {
+	case command.OutputJSON:
+		return a.JSON(n)
+	case command.OutputNodeset:
+		_, err := fmt.Fprintln(a.Stdout, n.Name)
 		return err
 	}
 	since := ""
@@ -88,7 +90,7 @@ func (a *app) node(ctx context.Context, name string) error {
 		{"keys", heldKeys(n)},
 	}
 	lines = append(lines, summarizeFindings(n.Findings)...)
-	if a.output == outputWide && n.Wire[0] != 0 {
+	if a.Output == command.OutputWide && n.Wire[0] != 0 {
 		lines = append(lines, [2]string{"wire", fmt.Sprintf("%d to %d", n.Wire[0], n.Wire[1])},
 			[2]string{"accepted", strconv.FormatUint(n.Accepted, 10)}, [2]string{"committed", strconv.FormatUint(n.Committed, 10)})
 	}
@@ -97,16 +99,16 @@ func (a *app) node(ctx context.Context, name string) error {
 			[2]string{"awaiting", own.Awaiting},
 			[2]string{"view", describeView(own)},
 			[2]string{"rounds", describeTiming(own)},
-			[2]string{"frames", describeDataPlane(own)})
+			[2]string{"frames", describe.DataPlane(own)})
 		lines = slices.Concat(lines, a.explainUnknownFindings(ctx, own), describeChecks(own))
 	}
 	if n.Denied != nil {
 		lines = append(lines, [2]string{"refused", describeRejections(n.Denied)})
 	}
-	if err := a.pairs(lines); err != nil || len(n.Events) == 0 {
+	if err := a.Pairs(lines); err != nil || len(n.Events) == 0 {
 		return err
 	}
-	fmt.Fprintln(a.stdout)
+	fmt.Fprintln(a.Stdout)
 	return a.printEvents(n.Events, true)
 }
 

@@ -7,6 +7,8 @@ import (
 	"strconv"
 
 	"github.com/spf13/cobra"
+
+	"rollcall/cmd/internal/cli/command"
 )
 
 func (a *app) statsCommand() *cobra.Command {
@@ -21,25 +23,25 @@ machine_frames counts the frames that this host's VMs sent, and may be a minute 
 are passed, strange (dropped because of a spoofed source address), closed (dropped because the
 host's lease had expired) and frozen (dropped because the VM had just been paused).`,
 		Example: "  rollcall stats\n  rollcall stats -o json | jq .frames.bad_tag",
-		Args:    exactly(0),
-		PreRunE: a.noNodeset,
-		RunE:    func(c *cobra.Command, _ []string) error { return a.showOrWatch(c.Context(), watch, a.stats) },
+		Args:    command.Exactly(0),
+		PreRunE: a.NoNodeset,
+		RunE:    func(c *cobra.Command, _ []string) error { return a.ShowOrWatch(c.Context(), watch, a.stats) },
 	}
-	watchFlag(c, &watch, "refresh the output every second")
+	command.WatchFlag(c, &watch, "refresh the output every second")
 	return c
 }
 
 func (a *app) stats(ctx context.Context) error {
-	s, err := a.client().Stats(ctx)
+	s, err := a.Client().Stats(ctx)
 	if err != nil {
 		return err
 	}
-	if a.output == outputJSON {
-		return a.json(s)
+	if a.Output == command.OutputJSON {
+		return a.JSON(s)
 	}
 	var rows [][]string
 	add := func(name string, n uint64) {
-		if n != 0 || a.output == outputWide {
+		if n != 0 || a.Output == command.OutputWide {
 			rows = append(rows, []string{name, strconv.FormatUint(n, 10)})
 		}
 	}
@@ -61,5 +63,5 @@ func (a *app) stats(ctx context.Context) error {
 	add("context_switches_involuntary", s.Involuntary)
 	add("cpu_user_us", uint64(s.UserUS))
 	add("cpu_system_us", uint64(s.SystemUS))
-	return a.rows([]string{"COUNTER", "VALUE"}, rows)
+	return a.Rows([]string{"COUNTER", "VALUE"}, rows)
 }

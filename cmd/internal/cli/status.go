@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/cli/command"
+	"rollcall/cmd/internal/cli/describe"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -40,28 +41,28 @@ obvious lines, which appear only if they apply, are:
   beats      the number of heartbeats sent as a leader
   refused    why a preferred way of attaching to the interface was not used`,
 		Example: "  rollcall status\n  rollcall status -o json | jq -r .awaiting_code",
-		Args:    exactly(0),
-		PreRunE: a.noNodeset,
-		RunE:    func(c *cobra.Command, _ []string) error { return a.showOrWatch(c.Context(), watch, a.status) },
+		Args:    command.Exactly(0),
+		PreRunE: a.NoNodeset,
+		RunE:    func(c *cobra.Command, _ []string) error { return a.ShowOrWatch(c.Context(), watch, a.status) },
 	}
-	watchFlag(c, &watch, "refresh the output every second")
+	command.WatchFlag(c, &watch, "refresh the output every second")
 	return c
 }
 
 func (a *app) status(ctx context.Context) error {
-	s, err := a.client().Status(ctx)
+	s, err := a.Client().Status(ctx)
 	if err != nil {
 		return err
 	}
-	if a.output == outputJSON {
-		return a.json(s)
+	if a.Output == command.OutputJSON {
+		return a.JSON(s)
 	}
 	lines := slices.Concat(describeMembership(s), describeNetwork(s), summarizeFindings(s.Findings),
 		a.explainUnknownFindings(ctx, s), describeChecks(s), describeProblems(s))
-	if a.output == outputWide {
-		return a.pairs(slices.Concat(lines, describeProtocol(s), describeDaemon(s)))
+	if a.Output == command.OutputWide {
+		return a.Pairs(slices.Concat(lines, describeProtocol(s), describeDaemon(s)))
 	}
-	return a.pairs(append(lines, [2]string{"version", s.Version}))
+	return a.Pairs(append(lines, [2]string{"version", s.Version}))
 }
 
 // describeMembership returns the lines about the node's place in the cluster.
@@ -78,7 +79,7 @@ func describeMembership(s *publish.StatusDocument) [][2]string {
 		{"seat", describeSeat(s)},
 	}
 	if s.Awaiting != "" { // If this node waits for nothing, unreachable peers are not its problem.
-		lines = append(lines, describeUnreached(s.Unreached)...)
+		lines = append(lines, describe.Unreached(s.Unreached)...)
 	}
 	return lines
 }
@@ -123,7 +124,7 @@ func describeSeat(s *publish.StatusDocument) string {
 
 // describeNetwork returns the lines about the interfaces that carry heartbeats.
 func describeNetwork(s *publish.StatusDocument) [][2]string {
-	lines := [][2]string{{"frames", describeDataPlane(s)}}
+	lines := [][2]string{{"frames", describe.DataPlane(s)}}
 	for i := range s.Rails {
 		if len(s.Rails) > 1 {
 			lines = append(lines, [2]string{"rail " + strconv.Itoa(i), describeRail(s, &s.Rails[i])})
@@ -149,7 +150,7 @@ func describeProtocol(s *publish.StatusDocument) (lines [][2]string) {
 	for i := range s.Places {
 		lines = append(lines, [2]string{"place", describePlace(&s.Places[i], s.AwaitingCode)})
 	}
-	lines = append(lines, [2]string{"rounds", describeTiming(s)}, [2]string{"pacer", describePacer(&s.Pacing)})
+	lines = append(lines, [2]string{"rounds", describeTiming(s)}, [2]string{"pacer", describe.Pacer(&s.Pacing)})
 	for _, l := range s.Pacing.Levels {
 		lines = append(lines, [2]string{"beats", describeHeartbeats(l)})
 	}
@@ -175,29 +176,6 @@ func describeDaemon(s *publish.StatusDocument) [][2]string {
 		{"realtime", yesNo(s.Realtime)},
 		{"locked", yesNo(s.Locked)},
 	}
-}
-
-// unreachedShown limits the number of unreachable peers in text output. JSON output lists all of them.
-const unreachedShown = 4
-
-// describeUnreached names each peer once, although a daemon may call it both by its name and by its address.
-func describeUnreached(calls []publish.Call) (lines [][2]string) {
-	seen := map[string]bool{}
-	calls = slices.DeleteFunc(slices.Clone(calls), func(c publish.Call) bool {
-		peer := cmp.Or(c.Node, c.Address)
-		repeated := seen[peer]
-		seen[peer] = true
-		return repeated
-	})
-	for i, c := range calls {
-		if i == unreachedShown {
-			return append(lines, [2]string{"unreached", fmt.Sprintf("and %d more", len(calls)-i)})
-		}
-		lines = append(lines, [2]string{
-			"unreached", strings.TrimSpace(fmt.Sprintf("%s since %s: %s", cmp.Or(c.Node, c.Address), c.Since.Format(time.TimeOnly), c.Why)),
-		})
-	}
-	return lines
 }
 
 func describeAwaiting(s *publish.StatusDocument) string {
@@ -251,17 +229,6 @@ func describeTiming(s *publish.StatusDocument) string {
 	return strings.TrimSpace(fmt.Sprintf("%v x %d %s", interval, s.Rounds, s.Profile))
 }
 
-func describeDataPlane(s *publish.StatusDocument) string {
-	if s.Plane == "" { // The daemon is waiting for an interface.
-		return ""
-	}
-	how := s.Plane
-	if s.Attach != s.Plane {
-		how += " " + s.Attach
-	}
-	return strings.TrimSpace(fmt.Sprintf("%s, %s on %s %s", how, s.Transport, s.Interface, s.Address))
-}
-
 // describeRail describes the status of one rail.
 func describeRail(s *publish.StatusDocument, r *publish.Rail) string {
 	how := fmt.Sprintf("%s %s, %s", r.Interface, r.Address, r.Attach)
@@ -286,24 +253,6 @@ func describeKeys(s *publish.StatusDocument) string {
 		held = append(held, id)
 	}
 	return strings.Join(held, ", ")
-}
-
-// describePacer describes which component sends heartbeats, and how punctual it is while this node leads.
-func describePacer(p *publish.Pacing) string {
-	switch {
-	case p.Refused != "" && p.CPU >= 0:
-		return fmt.Sprintf("%s, last on CPU %d, %s", p.Pacer, p.CPU, p.Refused)
-	case p.Refused != "":
-		return fmt.Sprintf("%s, %s", p.Pacer, p.Refused)
-	case !p.Ticking:
-		return p.Pacer
-	}
-	us := func(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
-	text := fmt.Sprintf("%s, every %v on CPU %d, %v late, at worst %v", p.Pacer, us(p.IntervalUS), p.CPU, us(p.LateUS), us(p.LatestUS))
-	if p.Lost > 0 {
-		text += fmt.Sprintf("; %d of its frames lost and replaced", p.Lost)
-	}
-	return text
 }
 
 // describeHeartbeats shows how many heartbeats the kernel and the daemon sent for a level that this node leads.

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"rollcall/cmd/internal/cli/clitest"
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/cmd/internal/daemon/apiserver"
 	"rollcall/tests/must"
 )
@@ -19,8 +21,8 @@ func throttleOnce(t *testing.T, path string, again func()) (socket string) {
 	socket = filepath.Join(t.TempDir(), "socket")
 	l, err := net.Listen("unix", socket)
 	must.Do(t, err)
-	f := start(t)
-	api, requests := &apiserver.Server{Source: f, Routes: f.routesOfParts()}, new(atomic.Int32)
+	f := clitest.Start(t)
+	api, requests := &apiserver.Server{Source: f, Routes: f.Routes()}, new(atomic.Int32)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == path {
 			if requests.Add(1) == 1 {
@@ -58,7 +60,7 @@ func TestWaitingCommandsSurviveThrottling(t *testing.T) {
 // Nodes that were not asked must not be listed as silent.
 func TestThrottledKeyStatusFails(t *testing.T) {
 	r := invoke(t.Context(), throttleOnce(t, "/v1/verify", func() {}), "key", "status", "-t", "1m")
-	if r.code != exitError || !strings.Contains(r.errors, "throttled") {
+	if r.Code != command.ExitError || !strings.Contains(r.Stderr, "throttled") {
 		t.Errorf("got %v", r)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -28,43 +29,43 @@ down). It is partly off or off instead if those nodes all left, were announced o
 It is unknown if this node has no valid view, or if the group may still be re-formed. The exit code
 is 2 without a valid view.`,
 		Example: "  rollcall tree\n  rollcall tree --down\n  rollcall tree --summary --watch",
-		Args:    exactly(0),
+		Args:    command.Exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.showOrWatch(c.Context(), watch, func(ctx context.Context) error { return a.tree(ctx, down, summary) })
+			return a.ShowOrWatch(c.Context(), watch, func(ctx context.Context) error { return a.tree(ctx, down, summary) })
 		},
 	}
 	c.Flags().BoolVar(&down, "down", false, "show only groups with nodes that are down")
 	c.Flags().BoolVar(&summary, "summary", false, "show only the summary line for the cluster")
-	watchFlag(c, &watch, "refresh the output every second")
+	command.WatchFlag(c, &watch, "refresh the output every second")
 	return c
 }
 
 func (a *app) tree(ctx context.Context, down, summary bool) error {
-	t, err := a.inquirer().Tree(ctx)
+	t, err := a.Inquirer().Tree(ctx)
 	if err != nil {
 		return err
 	}
-	a.noteUnansweredGroups(t.UnansweredGroups, func(group uint16) []string { return labelsOf(t, group) })
-	switch a.output {
-	case outputJSON:
-		err = a.json(t)
-	case outputNodeset:
+	a.NoteUnansweredGroups(t.UnansweredGroups, func(group uint16) []string { return labelsOf(t, group) })
+	switch a.Output {
+	case command.OutputJSON:
+		err = a.JSON(t)
+	case command.OutputNodeset:
 		var names []string
 		for i := range t.Groups {
 			for _, m := range t.Groups[i].Down {
 				names = append(names, m.Name)
 			}
 		}
-		err = a.nodeset(names)
+		err = a.Nodeset(names)
 	default:
 		lines := []string{treeHeading(t)}
 		if !summary {
-			lines = append(lines, renderGroups(t, down, a.output == outputWide)...)
+			lines = append(lines, renderGroups(t, down, a.Output == command.OutputWide)...)
 		}
-		_, err = fmt.Fprintln(a.stdout, strings.Join(lines, "\n"))
+		_, err = fmt.Fprintln(a.Stdout, strings.Join(lines, "\n"))
 	}
 	if err == nil && !t.Valid {
-		err = fmt.Errorf("%w: rollcall status shows what this node is waiting for", errNoView)
+		err = fmt.Errorf("%w: rollcall status shows what this node is waiting for", command.ErrNoView)
 	}
 	return err
 }
@@ -107,7 +108,7 @@ func treeHeading(t *publish.TreeDocument) string {
 	if stale > 0 {
 		line += fmt.Sprintf(", %d stale", stale)
 	}
-	line += fmt.Sprintf("  epoch %d  root %s", t.Epoch, dash(t.Leader))
+	line += fmt.Sprintf("  epoch %d  root %s", t.Epoch, command.Dash(t.Leader))
 	if len(t.Seats) > 0 {
 		line += "  seats " + hostlist.Fold(t.Seats)
 	}

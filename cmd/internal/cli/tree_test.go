@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"rollcall/cmd/internal/cli/clitest"
 	"rollcall/view"
 	"rollcall/view/publish"
 )
@@ -37,9 +38,9 @@ func TestTreeSeparatesNodesThatAreOffFromFailures(t *testing.T) {
 }
 
 func TestTreeShowsDegradedNodes(t *testing.T) {
-	d := document(7)
+	d := clitest.Document(7)
 	d.Members = d.Members[:1]
-	d.SetFindings(findingsAbout([]string{"cn001"}))
+	d.SetFindings(clitest.FindingsAbout([]string{"cn001"}))
 	tree := publish.NewTree(&d, []publish.TreeBranch{{Name: "a"}}, publish.Structure{})
 	want := []string{"tofu: degraded  1/1 nodes  epoch 7  root cn001", "└─ a: degraded  1/1", "   └─ degraded  1  cn001  see rollcall findings"}
 	if diff := cmp.Diff(want, append([]string{treeHeading(&tree)}, renderGroups(&tree, false, false)...)); diff != "" {

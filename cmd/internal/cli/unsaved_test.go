@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 
+	"rollcall/cmd/internal/cli/clitest"
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/cmd/internal/daemon/apiserver"
 	"rollcall/cmd/internal/daemon/statedir"
 	"rollcall/cmd/internal/daemon/unixsock"
@@ -19,7 +21,7 @@ import (
 
 // failingDisk is a daemon that accepts commands but cannot save them. Its node leaves only once a client watches it.
 type failingDisk struct {
-	*fake
+	*clitest.Daemon
 	written   chan error // written delivers the result of the write.
 	isLeaving atomic.Bool
 }
@@ -31,13 +33,13 @@ func (d *failingDisk) Do(ctx context.Context, o publish.Order) error {
 
 func (d *failingDisk) View() publish.Document {
 	if d.isLeaving.Swap(false) {
-		d.leave()
+		d.Leave()
 	}
-	return d.fake.View()
+	return d.Daemon.View()
 }
 
 func serveFailingDisk(t *testing.T) (_ *failingDisk, socket string) {
-	d, socket := &failingDisk{fake: start(t), written: make(chan error, 1)}, filepath.Join(t.TempDir(), "socket")
+	d, socket := &failingDisk{Daemon: clitest.Start(t), written: make(chan error, 1)}, filepath.Join(t.TempDir(), "socket")
 	l, err := unixsock.Listen(socket)
 	must.Do(t, err)
 	done := make(chan error)
@@ -51,7 +53,7 @@ func TestUnsavedLeaveWaitsUntilNodeIsOut(t *testing.T) {
 	d, socket := serveFailingDisk(t)
 	d.written <- syscall.EROFS
 	r := invoke(t.Context(), socket, "leave", "-t", "1m")
-	if r.code != exitError || !strings.Contains(r.errors, "not saved") {
+	if r.Code != command.ExitError || !strings.Contains(r.Stderr, "not saved") {
 		t.Errorf("got %v", r)
 	}
 	if d.isLeaving.Load() {
@@ -67,13 +69,13 @@ func (d *failingDisk) Expect(ctx context.Context, _ publish.Expectation) ([]stri
 func TestHungDiskIsNamed(t *testing.T) {
 	t.Parallel()
 	_, socket := serveFailingDisk(t)
-	results := make(chan result)
-	commands := []string{"join", "expect outage cn002 --for 1h --reason cable"}
-	for _, command := range commands {
-		go func() { results <- invoke(t.Context(), socket, strings.Fields(command)...) }()
+	results := make(chan clitest.Result)
+	lines := []string{"join", "expect outage cn002 --for 1h --reason cable"}
+	for _, line := range lines {
+		go func() { results <- invoke(t.Context(), socket, strings.Fields(line)...) }()
 	}
-	for range commands {
-		if r := <-results; r.code != exitError || !strings.Contains(r.errors, "state_dir") {
+	for range lines {
+		if r := <-results; r.Code != command.ExitError || !strings.Contains(r.Stderr, "state_dir") {
 			t.Errorf("got %v", r)
 		}
 	}
@@ -89,20 +91,20 @@ func (d interruptedLeave) View() publish.Document {
 	if d.isLeaving.Load() {
 		d.interrupt()
 	}
-	return d.fake.View()
+	return d.Daemon.View()
 }
 
 func TestInterruptedLeaveStillReportsThatItIsUnsaved(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	d, socket := &failingDisk{fake: start(t), written: make(chan error, 1)}, filepath.Join(t.TempDir(), "s")
+	d, socket := &failingDisk{Daemon: clitest.Start(t), written: make(chan error, 1)}, filepath.Join(t.TempDir(), "s")
 	d.written <- syscall.EROFS
 	l, err := unixsock.Listen(socket)
 	must.Do(t, err)
 	server, done := &apiserver.Server{Source: interruptedLeave{d, cancel}, Group: strconv.Itoa(os.Getgid())}, make(chan error)
 	go func() { done <- server.Serve(t.Context(), l) }()
 	t.Cleanup(func() { <-done })
-	if r := invoke(ctx, socket, "leave", "-t", "1m"); r.code != exitError || !strings.Contains(r.errors, "not saved") {
+	if r := invoke(ctx, socket, "leave", "-t", "1m"); r.Code != command.ExitError || !strings.Contains(r.Stderr, "not saved") {
 		t.Errorf("got %v", r)
 	}
 }

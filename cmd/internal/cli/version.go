@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/cmd/internal/packaging/version"
 	"rollcall/control/rules"
 	"rollcall/view/publish"
@@ -24,28 +25,28 @@ func (a *app) versionCommand() *cobra.Command {
 		Short:   "Show the versions of this command and of the daemon",
 		Long:    "Show the versions of this command and of the daemon. An unreachable daemon is not an error.",
 		Example: "  rollcall version\n  rollcall version -o json",
-		Args:    exactly(0),
-		PreRunE: a.noNodeset,
+		Args:    command.Exactly(0),
+		PreRunE: a.NoNodeset,
 		RunE: func(c *cobra.Command, _ []string) error {
-			ctx, cancel := a.withTimeout(c.Context())
+			ctx, cancel := a.WithTimeout(c.Context())
 			defer cancel()
 			v := versions{Command: publish.VersionDocument{
 				Version: version.String(), Go: runtime.Version(), Schema: publish.Schema,
 				Wire: [2]int{rules.WireVersion, rules.WireVersion},
 			}}
-			daemon, err := a.client().Version(ctx)
+			daemon, err := a.Client().Version(ctx)
 			if err != nil && !errors.Is(err, publish.ErrUnreachable) {
 				return err
 			}
 			v.Daemon = daemon
-			if a.output == outputJSON {
-				return a.json(v)
+			if a.Output == command.OutputJSON {
+				return a.JSON(v)
 			}
-			lines := [][2]string{{"rollcall", describeVersion(&v.Command)}, {"rollcalld", "unreachable at " + a.socket}}
+			lines := [][2]string{{"rollcall", describeVersion(&v.Command)}, {"rollcalld", "unreachable at " + a.Socket}}
 			if daemon != nil {
 				lines[1][1] = describeVersion(daemon)
 			}
-			return a.pairs(lines)
+			return a.Pairs(lines)
 		},
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/cmd/internal/config"
 	"rollcall/control/rules"
 	"rollcall/dataplane/kernel"
@@ -28,7 +29,7 @@ const (
 
 func (a *app) viewCommand() *cobra.Command {
 	var (
-		of     selection
+		of     command.Selection
 		pins   pins
 		source string
 		watch  bool
@@ -50,9 +51,9 @@ With --source kernel, the view is read from the pinned BPF maps, which works wit
   rollcall view -o json -w 'cn[001-064]'
   pdsh -w $(rollcall view -o nodeset -s alive) uptime
   rollcall view --source kernel --pin-dir /sys/fs/bpf/rollcall`,
-		Args: exactly(0),
+		Args: command.Exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := of.parse(c); err != nil {
+			if err := of.Parse(c); err != nil {
 				return err
 			}
 			switch {
@@ -65,55 +66,55 @@ With --source kernel, the view is read from the pinned BPF maps, which works wit
 			case watch:
 				return a.watch(c.Context(), &of)
 			}
-			ctx, cancel := a.withTimeout(c.Context())
+			ctx, cancel := a.WithTimeout(c.Context())
 			defer cancel()
-			d, err := a.inquirer().View(ctx)
+			d, err := a.Inquirer().View(ctx)
 			if err != nil {
 				return err
 			}
 			return a.showView(d, &of)
 		},
 	}
-	of.flags(a, c)
+	of.Flags(a.App, c)
 	pins.flags(c)
 	c.Flags().StringVar(&source, "source", sourceDaemon, "`SOURCE` of the view: "+sourceDaemon+" or "+sourceKernel)
-	completeFlag(c, "source", oneOf(sourceDaemon, sourceKernel))
-	watchFlag(c, &watch, "print the view again whenever it changes")
+	command.CompleteFlag(c, "source", command.OneOf(sourceDaemon, sourceKernel))
+	command.WatchFlag(c, &watch, "print the view again whenever it changes")
 	return c
 }
 
 func (a *app) watchCommand() *cobra.Command {
-	var of selection
+	var of command.Selection
 	c := &cobra.Command{
 		Use:   "watch",
 		Short: "Print the view whenever it changes",
 		Long: `Print the current view, and print it again after each change until interrupted. With -o json, each
 view is one line. If views change faster than the output is read, only the newest one is printed.`,
 		Example: "  rollcall watch\n  rollcall watch -o json | jq --unbuffered -c '[.epoch, .counts.alive]'",
-		Args:    exactly(0),
+		Args:    command.Exactly(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := of.parse(c); err != nil {
+			if err := of.Parse(c); err != nil {
 				return err
 			}
 			return a.watch(c.Context(), &of)
 		},
 	}
-	of.flags(a, c)
+	of.Flags(a.App, c)
 	return c
 }
 
 // watch prints each new view. It continues if a view is not valid.
-func (a *app) watch(ctx context.Context, of *selection) error {
-	ctx, cancel := a.withOptionalTimeout(ctx)
+func (a *app) watch(ctx context.Context, of *command.Selection) error {
+	ctx, cancel := a.WithOptionalTimeout(ctx)
 	defer cancel()
-	a.streaming = true
+	a.Streaming = true
 	first := true
-	for v := range keepNewest(a.inquirer().Watch(ctx)) {
+	for v := range keepNewest(a.Inquirer().Watch(ctx)) {
 		if v.err != nil {
 			return v.err
 		}
-		if !first && a.output != outputJSON && a.output != outputNodeset {
-			fmt.Fprintln(a.stdout)
+		if !first && a.Output != command.OutputJSON && a.Output != command.OutputNodeset {
+			fmt.Fprintln(a.Stdout)
 		}
 		first = false
 		if err := a.printView(v.view, of); err != nil {
@@ -124,33 +125,34 @@ func (a *app) watch(ctx context.Context, of *selection) error {
 	return nil
 }
 
-// showView prints a view, and returns errNoView if the view cannot be trusted.
-func (a *app) showView(d *publish.Document, of *selection) error {
+// showView prints a view, and returns ErrNoView if the view cannot be trusted.
+func (a *app) showView(d *publish.Document, of *command.Selection) error {
 	if err := a.printView(d, of); err != nil {
 		return err
 	}
 	switch {
 	case d.Instance == 0:
-		return fmt.Errorf("%w: none was installed yet; rollcall status shows what this node is waiting for", errNoView)
+		return fmt.Errorf("%w: none was installed yet; rollcall status shows what this node is waiting for", command.ErrNoView)
 	case !d.Valid:
-		return fmt.Errorf("%w: this node's lease has expired, and the cluster may have continued without it; rollcall status shows why", errNoView)
+		return fmt.Errorf("%w: this node's lease has expired, and the cluster may have continued without it; rollcall status shows why",
+			command.ErrNoView)
 	}
 	return nil
 }
 
-func (a *app) printView(d *publish.Document, of *selection) error {
-	if err := of.resolveIn(a, d); err != nil {
+func (a *app) printView(d *publish.Document, of *command.Selection) error {
+	if err := of.ResolveIn(a.App, d); err != nil {
 		return err
 	}
-	a.noteUnanswered(d, of.hasName)
-	switch a.output {
-	case outputNodeset:
-		return a.nodeset(of.names(d))
-	case outputJSON:
-		return a.json(of.filter(*d))
+	a.NoteUnanswered(d, of.HasName)
+	switch a.Output {
+	case command.OutputNodeset:
+		return a.Nodeset(of.Names(d))
+	case command.OutputJSON:
+		return a.JSON(of.Filter(*d))
 	}
-	shown := of.filter(*d)
-	return publish.Text{Wide: a.output == outputWide, NoHeader: a.noHeader}.Write(a.stdout, &shown)
+	shown := of.Filter(*d)
+	return publish.Text{Wide: a.Output == command.OutputWide, NoHeader: a.NoHeader}.Write(a.Stdout, &shown)
 }
 
 // A slow reader of watch gets only the newest view, because queued views would wrongly claim to be valid.
@@ -180,7 +182,7 @@ func keepNewest(views iter.Seq2[*publish.Document, error]) <-chan watchResult {
 // waitUntilRead blocks until the reader of standard output has emptied the pipe. It returns immediately if the output
 // is not a pipe.
 func (a *app) waitUntilRead(ctx context.Context) {
-	out, ok := a.stdout.(*os.File)
+	out, ok := a.Stdout.(*os.File)
 	for pause := time.Millisecond; ok && ctx.Err() == nil; pause = min(2*pause, time.Second) {
 		if n, err := unix.IoctlGetInt(int(out.Fd()), unix.TIOCINQ); err != nil || n == 0 {
 			return
@@ -235,7 +237,7 @@ func configuredPinDir() string {
 	return plane.DefaultPinDir
 }
 
-func (a *app) kernelView(p *pins, of *selection) error {
+func (a *app) kernelView(p *pins, of *command.Selection) error {
 	if err := p.find(); err != nil {
 		return err
 	}
@@ -244,9 +246,9 @@ func (a *app) kernelView(p *pins, of *selection) error {
 		return err
 	}
 	d, warning := kernelDocument(k)
-	a.note("read from %s/%s; the daemon last wrote there %s", p.dir, p.cluster, daemonAge(k))
+	a.Note("read from %s/%s; the daemon last wrote there %s", p.dir, p.cluster, daemonAge(k))
 	if warning != "" {
-		a.note("%s", warning)
+		a.Note("%s", warning)
 	}
 	return a.showView(d, of)
 }

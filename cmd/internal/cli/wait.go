@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rollcall/cmd/internal/job/loss"
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -36,17 +36,17 @@ another state.`,
 		Example: "  rollcall wait 'cn[001-064]' alive -t 30s\n" +
 			"  rollcall wait cn007 gone -t 5s && echo cn007 is out\n" +
 			"  lost=$(rollcall wait --any \"$SLURM_JOB_NODELIST\" lost)",
-		Args:              exactly(2),
-		ValidArgsFunction: positional(a.completeNodes(), oneOf(append(stateNames(), stateLost)...)),
+		Args:              command.Exactly(2),
+		ValidArgsFunction: command.Positional(a.CompleteNodes(), command.OneOf(append(command.StateNames(), stateLost)...)),
 		RunE: func(c *cobra.Command, args []string) error {
-			nodes, err := expandNonEmpty(args[0])
+			nodes, err := command.ExpandNonEmpty(args[0])
 			if err != nil {
 				return err
 			}
 			if strings.EqualFold(args[1], stateLost) {
-				return a.waitLost(c.Context(), nodes, anyNode)
+				return a.jobs.WaitLost(c.Context(), nodes, anyNode)
 			}
-			state, err := parseState(args[1])
+			state, err := command.ParseState(args[1])
 			if err != nil {
 				return fmt.Errorf("%w, %s", err, stateLost)
 			}
@@ -60,68 +60,33 @@ another state.`,
 // stateLost is the STATE that stands for the rule of rollcall run.
 const stateLost = "lost"
 
-func (a *app) waitLost(ctx context.Context, nodes []string, anyNode bool) error {
-	ctx, cancel := a.withOptionalTimeout(ctx)
-	defer cancel()
-	var lost []string
-	w, err := loss.NewWatch(ctx, a.socket, nodes)
-	if err == nil {
-		lost, err = w.Wait(ctx, !anyNode)
-	}
-	switch {
-	case w != nil && errors.Is(err, context.DeadlineExceeded):
-		others := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return slices.Contains(lost, node) })
-		return fmt.Errorf("wait for lost: %w after %v: %s not lost", publish.ErrTimeout, a.timeout, hostlist.Fold(others))
-	case err != nil:
-		return fmt.Errorf("wait for lost: %w", err)
-	case anyNode:
-		_, err = fmt.Fprintln(a.stdout, hostlist.Fold(lost))
-	}
-	return err
-}
-
-// reportLossCommand returns the command that the libraries for Go and C start. It is not meant for users.
-func (a *app) reportLossCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:     "report-loss NODESET",
-		Short:   "Report a lost node to the program that has started this command",
-		Long:    "Report a lost node to the libraries for Go and C. Scripts use rollcall wait instead.",
-		Example: "  rollcall report-loss 'cn[001-064]'",
-		Hidden:  true,
-		Args:    exactly(1),
-		Run: func(_ *cobra.Command, args []string) {
-			loss.Report(a.socket, args[0], a.stdin, a.stdout)
-		},
-	}
-}
-
 func (a *app) wait(ctx context.Context, nodes []string, want view.State, anyNode bool) error {
-	ctx, cancel := a.withOptionalTimeout(ctx)
+	ctx, cancel := a.WithOptionalTimeout(ctx)
 	defer cancel()
 	isAwaited := func(name string) bool { return slices.Contains(nodes, name) }
 	var last *publish.Document
 	for d, err := range a.watcherOf(ctx, nodes, want).Watch(ctx) {
 		if errors.Is(err, publish.ErrTimeout) && last != nil {
-			a.noteUnanswered(last, isAwaited)
-			return fmt.Errorf("wait for %s: %w after %v: %s", want, publish.ErrTimeout, a.timeout, describeMismatches(last, nodes, want))
+			a.NoteUnanswered(last, isAwaited)
+			return fmt.Errorf("wait for %s: %w after %v: %s", want, publish.ErrTimeout, a.Timeout, describeMismatches(last, nodes, want))
 		}
 		if err != nil {
 			return err
 		}
 		if last == nil {
-			if nodes, err = resolve(nodes, memberNames(d)); err != nil {
+			if nodes, err = command.Resolve(nodes, command.MemberNames(d)); err != nil {
 				return fmt.Errorf("wait for %s: %w", want, err)
 			}
 		}
 		last = d
 		if anyNode {
 			if reached := nodesInState(d, nodes, want); d.Valid && len(reached) > 0 {
-				a.noteUnanswered(d, isAwaited)
-				_, err := fmt.Fprintln(a.stdout, hostlist.Fold(reached))
+				a.NoteUnanswered(d, isAwaited)
+				_, err := fmt.Fprintln(a.Stdout, hostlist.Fold(reached))
 				return err
 			}
 		} else if describeMismatches(d, nodes, want) == "" {
-			a.noteUnanswered(d, isAwaited)
+			a.NoteUnanswered(d, isAwaited)
 			return nil
 		}
 	}
@@ -132,23 +97,23 @@ func (a *app) wait(ctx context.Context, nodes []string, want view.State, anyNode
 // state, because every node may wait for itself while it boots, and a job may wait for a removal for days.
 func (a *app) watcherOf(ctx context.Context, nodes []string, want view.State) *publish.Client {
 	if slices.Contains([]view.State{view.Gone, view.Left, view.Planned, view.Absent, view.Unknown}, want) {
-		return a.client()
+		return a.Client()
 	}
 	if len(nodes) > 1 {
-		return a.inquirer()
+		return a.Inquirer()
 	}
-	own, err := a.client().Stats(ctx)
+	own, err := a.Client().Stats(ctx)
 	if err != nil { // Watch reports an unreachable daemon.
-		return a.inquirer()
+		return a.Inquirer()
 	}
-	if _, err := resolve(nodes, []string{own.Node}); err != nil {
-		return a.inquirer()
+	if _, err := command.Resolve(nodes, []string{own.Node}); err != nil {
+		return a.Inquirer()
 	}
-	return a.client()
+	return a.Client()
 }
 
-// statesByName returns the state of each node in d. Looking up any other name yields the state unknown. A node that seems
-// alive is unknown if its group is silent.
+// statesByName returns the state of each node in d. Looking up any other name yields the state unknown. A node that
+// seems alive is unknown if its group is silent.
 func statesByName(d *publish.Document) map[string]view.State {
 	isSilent := map[uint16]bool{}
 	for _, group := range d.UnansweredGroups {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rollcall/cmd/internal/cli/command"
 	"rollcall/control/protocol"
 	"rollcall/control/rules"
 	"rollcall/view"
@@ -29,23 +30,21 @@ evidence and the next thing to check.
 
 -o json includes the event with all its evidence. For a VM, the output is that of rollcall vc show.`,
 		Example:           "  rollcall why cn007\n  rollcall why cn007 -o json",
-		Args:              exactly(1),
-		ValidArgsFunction: positional(a.completeNode),
-		PreRunE:           a.noNodeset,
+		Args:              command.Exactly(1),
+		ValidArgsFunction: command.Positional(a.CompleteNode),
+		PreRunE:           a.NoNodeset,
 		RunE: func(c *cobra.Command, args []string) error {
 			if args[0] == "" {
 				return errors.New("the name is empty; give the name of a node")
 			}
-			ctx, cancel := a.withTimeout(c.Context())
+			ctx, cancel := a.WithTimeout(c.Context())
 			defer cancel()
 			n, err := a.fetchNode(ctx, args[0])
 			if err == nil {
 				return a.printExplanation(explain(n))
 			}
-			if d, vmErr := a.client().Virtual(ctx); vmErr == nil {
-				if c, m := findVM(d, args[0]); m != nil {
-					return a.printVM(c, m)
-				}
+			if isVM, err := a.vms.Show(ctx, args[0]); isVM {
+				return err
 			}
 			return err
 		},
@@ -109,8 +108,8 @@ func (x *explanation) isRemoved() bool {
 }
 
 func (a *app) printExplanation(x *explanation) error {
-	if a.output == outputJSON {
-		return a.json(x)
+	if a.Output == command.OutputJSON {
+		return a.JSON(x)
 	}
 	state := x.State.String()
 	if !x.Since.IsZero() {
@@ -148,7 +147,7 @@ func (a *app) printExplanation(x *explanation) error {
 	default:
 		lines = append(lines, [2]string{"back", fmt.Sprintf("%s, with %s", formatEventTime(e.At), describeDecision(e))})
 	}
-	return a.pairs(lines)
+	return a.Pairs(lines)
 }
 
 // causeOfState explains a state that no removal accounts for, whatever the last incident was. It returns "" for any
@@ -199,7 +198,7 @@ func (x *explanation) describeRemoval(e *publish.EventDocument) [][2]string {
 			lines = append(lines, [2]string{"asked", fmt.Sprintf("in round %d also through %s, without a reply", v.Round, v.Through)})
 		}
 	}
-	verdict := "by " + dash(cmp.Or(v.Leader, e.Leader))
+	verdict := "by " + command.Dash(cmp.Or(v.Leader, e.Leader))
 	if after := formatElapsed(e.LastEvidenceNS, e.VerdictNS); after != "-" && v.Leader == "" { // The times of an epoch are the root's.
 		verdict += fmt.Sprintf(", %s after the first missed round", after)
 	}

@@ -1,8 +1,13 @@
 package cli
 
 import (
+	"strings"
 	"testing"
+	"time"
 
+	"rollcall/cmd/internal/cli/clitest"
+	"rollcall/cmd/internal/cli/command"
+	"rollcall/view"
 	"rollcall/view/publish"
 )
 
@@ -38,9 +43,22 @@ func TestWhyShowsLastIncident(t *testing.T) {
 // TestEventsDistinguishTopLevelRemoval checks that leaving the top level is not shown as a removal from the cluster.
 func TestEventsDistinguishTopLevelRemoval(t *testing.T) {
 	for level, want := range []string{"given away", "top-level membership only: given away"} {
-		row := (&app{}).eventRow(&publish.EventDocument{Kind: "removed", Level: uint8(level), Why: "given away"})
+		row := (&app{App: &command.App{}}).eventRow(&publish.EventDocument{Kind: "removed", Level: uint8(level), Why: "given away"})
 		if got := row[len(row)-1]; got != want {
 			t.Errorf("at level %d: %q, want %q", level, got, want)
 		}
+	}
+}
+
+func TestWhyShowsClearedFinding(t *testing.T) {
+	var out strings.Builder
+	a := &app{App: &command.App{Environment: command.Environment{Stdout: &out}}}
+	n := &publish.NodeDocument{
+		GroupEntry: publish.GroupEntry{Name: "cn002", State: view.Alive, EchoAgeMS: -1},
+		Cleared:    &publish.EventDocument{At: clitest.Second(9).Truncate(time.Second), Why: "cn002: removed repeatedly"},
+	}
+	const want = "node     cn002\nstate    alive\ncleared  2026-11-22T10:20:09.000Z: cn002: removed repeatedly\n"
+	if err := a.printExplanation(explain(n)); err != nil || out.String() != want {
+		t.Errorf("got %q, %v", out.String(), err)
 	}
 }

@@ -8,7 +8,7 @@
 // the parts in keys.go. decode.go reads the keys, and check.go applies the rules that involve several keys.
 //
 // To add a key, give it a field in Config, an entry in reference.go and a line in ../packaging/rollcall.toml. Then run
-// go test ./cmd/internal/packaging/manual -rewrite. A reload reports a change to any key, and the daemon must then be
+// go test ./cmd/rollcall -run Reference -rewrite. A reload reports a change to any key, and the daemon must then be
 // restarted.
 //
 // The subpackage key owns the file with the cluster's key. Of the other parts of cmd/internal, both packages may import

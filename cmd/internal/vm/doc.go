@@ -2,6 +2,7 @@
 // because VM hosting builds on the view and takes no part in deciding it.
 //
 //   - vmd is rollcall-vmd, which runs the VMs of one host. Its subdirectories drive QEMU and libvirt. Start here.
+//   - vc implements rollcall vc, and checks a VM host for rollcall doctor.
 //   - vmhost defines the files and checks that rollcall-vmd shares with rollcalld and rollcall doctor.
 //   - image validates the files that a VM boots from.
 //   - hypervisor locates the QEMU executable.
@@ -12,8 +13,6 @@
 //   - control/virtual is the table of virtual clusters, and control/internal/placement assigns VMs to hosts.
 //   - cmd/internal/vm/hosting connects operators, the agreed table of virtual clusters and rollcall-vmd.
 //   - dataplane/fence blocks the network traffic of a VM that its host may no longer run.
-//   - In cmd/internal/cli, the files vc*.go implement rollcall vc. The files doctor_vms.go, doctor_storage.go and
-//     doctor_migration.go check a VM host.
 //   - tests/site/vms tests VM hosting with real guests, and tests/world/vms simulates it. In contrast, tests/vm uses
 //     VMs only to test Rollcall on other kernels.
 //

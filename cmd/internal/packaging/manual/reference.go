@@ -10,7 +10,7 @@ import (
 	"rollcall/cmd/internal/config"
 )
 
-const generatedNotice = "<!-- Generated from the code. Do not edit; run: go test ./cmd/internal/packaging/manual -rewrite -->\n\n"
+const generatedNotice = "<!-- Generated from the code. Do not edit; run: go test ./cmd/rollcall -run Reference -rewrite -->\n\n"
 
 // configurationIntro holds the opening paragraphs of the configuration page and of the man page.
 var configurationIntro = []string{
