@@ -94,13 +94,12 @@ func TestPrivateClusterSizes(t *testing.T) {
 	}
 }
 
-// newCgroup creates a cgroup v1 that any user can join. The settings alternate between names and values.
+// newCgroup creates a cgroup v1 that any user can join. The settings alternate between names and values. The test
+// fails on a host without cgroup v1, because no other test shows how private clusters behave under load.
 func newCgroup(t *testing.T, controller string, settings ...string) string {
 	t.Helper()
 	dir, err := os.MkdirTemp(filepath.Join("/sys/fs/cgroup", controller), "rollcall-test-")
-	if err != nil {
-		t.Skipf("the test needs cgroup v1: %v", err)
-	}
+	must.Do(t, err)
 	t.Cleanup(func() {
 		must.Await(t, time.Minute, "the cgroup is empty", func() bool { return os.Remove(dir) == nil })
 	})
@@ -152,6 +151,8 @@ type load struct {
 	nodes      string                               // nodes is a shell pattern for the nodes in the cgroup, or empty.
 	rival      string                               // rival is a script that runs on n03.
 	disturb    func(site *jobs.Site, cgroup string) // disturb is called repeatedly, unless it is nil.
+	// unprotectedMax is the number of jobs that may run without protection.
+	unprotectedMax int
 }
 
 const spinners = "for i in 1 2 3 4; do while [ -e hold ]; do :; done & done; wait"
@@ -168,7 +169,8 @@ var loads = []load{
 			time.Sleep(2*time.Second + rand.N(4*time.Second))
 		}
 	}},
-	{name: "killed daemons", controller: "cpu", disturb: func(site *jobs.Site, _ string) {
+	// A job runs unprotected if a daemon is killed during its start, which happens to about two of 40 jobs.
+	{name: "killed daemons", controller: "cpu", unprotectedMax: 6, disturb: func(site *jobs.Site, _ string) {
 		if pids := site.Processes(site.Names()[rand.N(len(site.Names()))], jobs.PrivateDaemon); pids != nil {
 			_ = syscall.Kill(pids[rand.N(len(pids))], syscall.SIGKILL) // The daemon may have ended.
 		}
@@ -211,7 +213,7 @@ func TestPrivateClustersUnderLoad(t *testing.T) {
 			disturber.Wait()
 			must.Do(t, err)
 			must.Do(t, rival.AwaitNoRemains(site.Names()...))
-			reportLoadedJobs(t, all)
+			reportLoadedJobs(t, all, l.unprotectedMax)
 		})
 	}
 }
@@ -233,8 +235,8 @@ func (r *rig) runLoadedJob(join string) error {
 	return err
 }
 
-// reportLoadedJobs fails if most jobs ran without protection, because they would then show nothing.
-func reportLoadedJobs(t *testing.T, all []*rig) {
+// reportLoadedJobs fails if more than unprotectedMax jobs ran without protection.
+func reportLoadedJobs(t *testing.T, all []*rig, unprotectedMax int) {
 	t.Helper()
 	var delays []time.Duration
 	for _, r := range all {
@@ -244,9 +246,10 @@ func reportLoadedJobs(t *testing.T, all []*rig) {
 			delays = append(delays, r.startDelay())
 		}
 	}
-	if slices.Sort(delays); len(delays) < len(all)/2 {
-		t.Fatalf("only %d of %d jobs were protected", len(delays), len(all))
+	if unprotected := len(all) - len(delays); unprotected > unprotectedMax {
+		t.Fatalf("%d of %d jobs ran unprotected, want at most %d", unprotected, len(all), unprotectedMax)
 	}
+	slices.Sort(delays)
 	t.Logf("%d of %d jobs were protected; they started after %v in the median, and after %v at most",
 		len(delays), len(all), delays[len(delays)/2], delays[len(delays)-1])
 }

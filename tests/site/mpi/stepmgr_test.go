@@ -1,6 +1,7 @@
 package mpi
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"regexp"
@@ -82,18 +83,42 @@ func TestWrapperWarnsOfShortWaitAfterRequeue(t *testing.T) {
 	s.startJob("#!/bin/bash\n"+threeNodes+"\nLINE\nsrun true", documentedLine(t, wholeHeading)).expectOutput("with requeue_delay=1, a requeued job")
 }
 
+// expeditingScontrol adds to the output of a real scontrol what Slurm 26.05 prints about expedited requeues. The
+// arguments are the path of scontrol, and Yes or No.
+const expeditingScontrol = `#!/bin/sh
+%s "$@" || exit
+case "$*" in
+*"show config"*) echo 'SlurmctldParameters     = enable_expedited_requeue' ;;
+*"show job"*) echo '   ExpeditedRequeue=%s' ;;
+esac
+`
+
+// TestWrapperWarnsOfExpeditedRequeue imitates that feature unless Slurm has it.
 func TestWrapperWarnsOfExpeditedRequeue(t *testing.T) {
-	if !hasSlurm(t, "26.05") {
-		t.Skip("requires Slurm 26.05 or later in the PATH")
+	isImitated := !hasSlurm(t, "26.05")
+	var settings []string
+	if !isImitated {
+		settings = []string{"SlurmctldParameters=enable_expedited_requeue"}
 	}
-	s := startSlurm(t, jobs.Runtime{Env: []string{"SLURM_MPI_TYPE=none"}}, "SlurmctldParameters=enable_expedited_requeue")
-	for option, want := range map[string]bool{"--requeue=expedite": true, "--requeue": false} {
-		j := s.startJob("#!/bin/bash\n"+threeNodes+" "+option+"\nLINE\nsrun true", documentedLine(t, wholeHeading))
-		if got := j.summary(); got != "COMPLETED 0: " {
-			t.Errorf("the job with %s: got %q", option, got)
+	s := startSlurm(t, jobs.Runtime{Env: []string{"SLURM_MPI_TYPE=none"}}, settings...)
+	scontrol, err := exec.LookPath("scontrol")
+	must.Do(t, err)
+	for _, c := range []struct {
+		option, isExpedited string
+		wantWarning         bool
+	}{{"--requeue=expedite", "Yes", true}, {"--requeue", "No", false}} {
+		j, option := s.otherJob(), c.option
+		if isImitated {
+			option = "--requeue"
+			must.Do(t, j.Write("scontrol", fmt.Sprintf(expeditingScontrol, scontrol, c.isExpedited)))
+			must.Do(t, os.Chmod(j.Path("scontrol"), 0o755))
 		}
-		if got := strings.Contains(j.Printed(), "with --requeue=expedite, a requeued job"); got != want {
-			t.Errorf("the wrapper's warning for %s: got %t, want %t", option, got, want)
+		j.enqueue("#!/bin/bash\n" + threeNodes + " " + option + "\nexport PATH=$PWD:$PATH\n" + documentedLine(t, wholeHeading) + "\nsrun true")
+		if got := j.summary(); got != "COMPLETED 0: " {
+			t.Errorf("the job with %s: got %q", c.option, got)
+		}
+		if got := strings.Contains(j.Printed(), "with --requeue=expedite, a requeued job"); got != c.wantWarning {
+			t.Errorf("the wrapper's warning for %s: got %t, want %t", c.option, got, c.wantWarning)
 		}
 	}
 }

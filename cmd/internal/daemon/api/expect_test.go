@@ -133,8 +133,11 @@ func TestAbortedDowntimeIsNotAnnounced(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		_, err := s.Expect(ctx, publish.Expectation{Nodes: []string{"cn003"}, UntilBack: true, Why: "power saving"})
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the aborted request returned %v, want %v", err, context.DeadlineExceeded)
+		}
 		if list := s.Expected(); len(list) > 0 {
-			t.Errorf("the aborted request returned %v, and left the announcements %+v", err, list)
+			t.Errorf("the aborted request left the announcements %+v", list)
 		}
 	})
 }
