@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	oldPackages = flag.String("old-packages", "", "install the Debian package of 0.6 from this `directory`")
+	oldPackages = flag.String("old-packages", "", "install the Debian package of the previous release from this `directory`")
 	newPackages = flag.String("packages", "", "upgrade to the Debian package in this `directory`")
 	interval    = flag.Duration("interval", 0, "replace the default heartbeat interval, if a busy computer stalls the VMs for too long")
 	only        = flag.String("only", "", "install the new package directly, and run only these `stages`, separated by commas")
@@ -55,7 +55,7 @@ func TestReferenceSite(t *testing.T) {
 // chooseStages returns all stages, or an installation of the new package and the stages that -only names.
 func chooseStages(t *testing.T) []stage {
 	if *only == "" {
-		return append([]stage{{"install-0.6", (*site).installOld}, {"upgrade", (*site).upgrade}}, laterStages...)
+		return append([]stage{{"install-previous", (*site).installOld}, {"upgrade", (*site).upgrade}}, laterStages...)
 	}
 	stages := []stage{{"install", (*site).installNew}}
 	for name := range strings.SplitSeq(*only, ",") {
@@ -103,8 +103,8 @@ func (s *site) initialize(overlays string) {
 	s.run(head, "rollcall config check; for dir in "+overlays+"; do cp -p /etc/rollcall/rollcall.toml $dir; done")
 }
 
-// installOld installs 0.6, which has no init and knows neither seats nor subnets. Each node therefore gets the example
-// of the installation guide with its own interface.
+// installOld installs the previous release without rollcall init, so that the upgrade can then adopt its file. Each node
+// gets the example of the installation guide with its own interface, and without seats.
 func (s *site) installOld() {
 	s.install(s.oldPackage, func() {
 		example := examples(s.T, "install.md", "Install a cluster", "toml")[0]
@@ -137,12 +137,13 @@ func (s *site) install(deb string, configure func()) {
 	s.run(head, "rollcall slurm status 2>&1 | grep '^3 Slurm nodes are known'; systemctl enable --now rollcall-slurm")
 }
 
-// upgrade follows "Upgrade from 0.7", and then "Change the configuration" to adopt the file of rollcall init, in which
+// upgrade follows "Upgrade from 0.8", and then "Change the configuration" to adopt the file of rollcall init, in which
 // the head node holds all seats. Neither may remove a node or disturb a job.
 func (s *site) upgrade() {
 	j := s.submit("upgrade")
 	j.awaitProgress(1)
 	before := s.incarnations()
+	oldVersion := query[publish.StatusDocument](s, head, "status").Version
 
 	s.upgradeImage()
 	s.run(head, "dpkg -i rollcall_*.deb")
@@ -157,7 +158,11 @@ func (s *site) upgrade() {
 	s.runOn(allNodes, "systemctl restart rollcalld")
 	s.await("rollcall verify >report; ! grep -E 'differs|not compared|silent' report", "")
 	s.await("rollcall tree | grep -o 'seats .*'", "seats head1")
-	s.runOn(allNodes, "rollcall status >report; ! grep '^version *0\\.6' report")
+	for _, node := range allNodes {
+		if query[publish.StatusDocument](s, node, "status").Version == oldVersion {
+			s.Errorf("%s still runs the version %s", node, oldVersion)
+		}
+	}
 
 	j.awaitProgress(1)
 	if after := s.incarnations(); !maps.Equal(before, after) {
