@@ -160,13 +160,13 @@ race-unit       = -race -count=1 $(unit)
 race-planes     = -race -count=1 $(data-planes)
 race-end-to-end = -timeout 1h $(end-to-end)
 layer-race-unit layer-race-planes: export CGO_ENABLED := 1
-layer-race-end-to-end: ENVIRONMENT := ROLLCALL_RACE=1 ROLLCALL_SUITE=mechanisms
+layer-race-end-to-end: LAYER_ENV := ROLLCALL_RACE=1 ROLLCALL_SUITE=mechanisms
 
 # A layer selects the suite of its own name. The compiler and the linker get a low priority, so that they do not delay
 # the tests that are already running. The target vet includes the checks that -vet=off omits.
 GO_TEST := go test -json -vet=off -toolexec 'env $(LESS_GC) nice -n 10' -timeout 20m
 layer-%:
-	@$(REPORT) layer $* env ROLLCALL_SUITE=$* $(ENVIRONMENT) $(GO_TEST) $($*) $(TESTFLAGS)
+	@$(REPORT) layer $* env ROLLCALL_SUITE=$* $(LAYER_ENV) $(GO_TEST) $($*) $(TESTFLAGS)
 searches:
 	@GOGC=600 nice -n 19 $(MAKE) $(IN_TURN) layer-large layer-long
 
@@ -233,7 +233,7 @@ test-slurm: bpffs needs-site bin/conda/openmpi ## run the tests of jobs and of r
 	$(call suite,slurm,-p 2,$(NEW_SLURM))
 test-job-scripts: bpffs needs-site ## run many job scripts with and without rollcall run through faults, on both releases of Slurm
 	for slurm in '$(NEW_SLURM)' ''; do $(call suite,job-scripts,-timeout 3h -differential -seeds 40,$$slurm); done
-test-private: bpffs needs-site bin/sshd ## test private clusters with OpenSSH, with 64 nodes, and in 200 jobs under load
+test-private: bpffs needs-private bin/sshd ## test private clusters with OpenSSH, with 64 nodes, and in 200 jobs under load (needs cgroup v1)
 	$(call suite,private,-sshd $(BIN)/sshd)
 test-applications: bpffs needs-applications bin/conda/pytorch-cpu ## run GROMACS, LAMMPS and PyTorch through a crash (downloads 2 GB)
 	ROLLCALL_PYTORCH=$(BIN)/conda/pytorch-cpu $(call suite,applications,-parallel 1)
@@ -345,11 +345,12 @@ tools.vm           := qemu-system-x86 cpio kmod xz-utils iproute2 busybox-static
 tools.ci           := $(tools.bpf) $(tools.model) $(tools.python) $(tools.vm) bpftool jq clustershell procps tcsh zsh qemu-utils \
 	nftables systemd slurm-client strace
 tools.site         := $(tools.mpi) $(tools.vm) chromium nginx-light prometheus curl slurm-client slurmctld slurmd munge tcsh qemu-utils \
-	libvirt-daemon libvirt-clients bindfs mmdebstrap clustershell lintian rpm openssh-client libwrap0 openmpi-bin libopenmpi-dev pkgconf
+	libvirt-daemon libvirt-clients bindfs mmdebstrap clustershell lintian rpm openssh-client openmpi-bin libopenmpi-dev pkgconf
+tools.private      := $(tools.site) libwrap0
 tools.arm64        := $(tools.site) qemu-system-arm
 tools.cloud        := $(tools.site) syslinux syslinux-common mtools fdisk
 tools.applications := $(tools.site) gromacs lammps
-tools.release      := $(tools.ci) $(tools.arm64) $(tools.cloud) $(tools.applications)
+tools.release      := $(tools.ci) $(tools.private) $(tools.arm64) $(tools.cloud) $(tools.applications)
 tools = $(sort $(foreach set,$1,$(or $(tools.$(set)),$(error no set of tools is named $(set)))))
 needs-%:
 	@tests/tools.sh check $* $(call tools,$*)
