@@ -127,6 +127,21 @@ func TestPrivateJobWithoutQuorumIsRequeuedWithoutItsBatchHost(t *testing.T) {
 	j.awaitJournal("n02: lost n01")
 }
 
+// TestPrivateJobWithoutQuorumRecordsItsBatchHost has no --no-kill, so Slurm requeues the job before the guard has any
+// other evidence of the loss.
+func TestPrivateJobWithoutQuorumRecordsItsBatchHost(t *testing.T) {
+	s := startSlurm(t, withoutMPI)
+	j := s.startJob("#!/bin/bash\n#SBATCH --nodes=2 --nodelist=n[01-02] --ntasks-per-node=1\nLINE\nsrun --export=ALL "+heldTask,
+		withShortGrace(`eval "$(rollcall run --script --restart 3 --min-nodes 1 --private)"`))
+	j.awaitTasks(2)
+	j.expectProtection()
+	s.crash("n01")
+	time.Sleep(3*shortGrace + 2*recoveryTime)
+	s.setDown("n01")
+	j.until("the job is requeued", j.wasRequeued)
+	j.awaitJournal("n02: lost n01")
+}
+
 // TestLossOfBatchHostLeavesEvidence crashes the batch host of two jobs, which is the second node of a third one.
 func TestLossOfBatchHostLeavesEvidence(t *testing.T) {
 	dir := t.TempDir()
