@@ -29,51 +29,46 @@ type ending struct {
 	terminatedAt time.Time // terminatedAt is when the launchers got that signal. It is zero while ranks may remain.
 }
 
-// terminate sends the signals that ask the command to end. It spares the launchers while guards serve the wrapper.
-func (w *wrapper) terminate(signals ...syscall.Signal) (pids []int, err error) {
-	w.sessions.refresh()
-	w.trapEnd = time.Now().Add(w.config.KillWait)
-	if !w.hasGuardService {
-		return w.tree.SignalAllButReaders(nil, signals...)
-	}
-	w.ending = &ending{}
-	_, _ = w.tree.SignalSelected(isSrun, syscall.SIGSTOP) // The last search reports a lasting failure.
-	_, _ = w.tree.SignalSelected(isRankOfLauncher, signals...)
-	return w.tree.SignalAllButReaders(isLauncher, signals...)
+// terminateRanks sends the signals that ask the command to end, but spares the launchers.
+func (r *launcherRunner) terminateRanks(signals ...syscall.Signal) (pids []int, err error) {
+	r.ending = &ending{}
+	_, _ = r.tree.SignalSelected(isSrun, syscall.SIGSTOP) // The last search reports a lasting failure.
+	_, _ = r.tree.SignalSelected(isRankOfLauncher, signals...)
+	return r.tree.SignalAllButReaders(isLauncher, signals...)
 }
 
 // endLaunchers ends the spared launchers as soon as no rank needs them.
-func (w *wrapper) endLaunchers(out *policy.Output) {
-	e := w.ending
-	if e == nil || w.tree.Empty {
+func (r *launcherRunner) endLaunchers(out *policy.Output) {
+	e := r.ending
+	if e == nil || r.tree.Empty {
 		return
 	}
-	out.Wake = min(out.Wake, w.loop.Now()+endingPollTime)
+	out.Wake = min(out.Wake, r.loop.Now()+endingPollTime)
 	switch {
 	case e.terminatedAt.IsZero():
-		if !out.AwaitsRanks && !w.hasLocalRanks() {
-			_, _ = w.tree.SignalSelected(w.needsSIGTERM, syscall.SIGTERM, syscall.SIGCONT) // SIGKILL follows.
+		if !out.AwaitsRanks && !r.hasLocalRanks() {
+			_, _ = r.tree.SignalSelected(r.needsSIGTERM, syscall.SIGTERM, syscall.SIGCONT) // SIGKILL follows.
 			e.terminatedAt = time.Now()
 		}
 	case time.Since(e.terminatedAt) < launcherExitTime:
-	case w.Script, w.tree.Exited: // The remains of a command include its launcher's helpers, and may include a guard.
-		_, _ = w.SignalAll(syscall.SIGKILL) // This spares the traps of a script that still runs.
+	case r.plan.Script, r.tree.Exited: // The remains of a command include its launcher's helpers, and may include a guard.
+		_, _ = r.SignalAll(syscall.SIGKILL) // This spares the traps of a script that still runs.
 	default:
-		_, _ = w.tree.SignalSelected(isLauncher, syscall.SIGKILL)
+		_, _ = r.tree.SignalSelected(isLauncher, syscall.SIGKILL)
 	}
 }
 
 // needsSIGTERM selects the launchers that get that signal when the guards have ended their ranks. An MPI launcher is
 // aborting by then, and Open MPI can crash on the signal, so it gets one only if some of its ranks may have no guard.
-func (w *wrapper) needsSIGTERM(p proctree.Process) bool {
-	areRanksGuarded := w.guardStep > omittedStep || w.slurm == nil && w.line != nil
+func (r *launcherRunner) needsSIGTERM(p proctree.Process) bool {
+	areRanksGuarded := r.plan.hasGuardStep() || r.plan.slurm == nil && r.plan.line != nil
 	return isSrun(p) || isLauncher(p) && !areRanksGuarded
 }
 
 // hasLocalRanks reports whether a rank may still run below an MPI launcher. No guard waits for such a rank under Slurm.
-func (w *wrapper) hasLocalRanks() bool {
+func (r *launcherRunner) hasLocalRanks() bool {
 	search := func() bool {
-		pids, err := w.tree.SignalAll()
+		pids, err := r.tree.SignalAll()
 		return err != nil || slices.ContainsFunc(pids, func(pid int) bool { return isRankOfLauncher(proctree.Process(pid)) })
 	}
 	if search() {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"rollcall/cmd/internal/job/loop"
+	"rollcall/cmd/internal/job/ledger"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/tests/must"
 )
@@ -20,7 +20,7 @@ func TestLaunchersOutlastTheirRanks(t *testing.T) {
 	check(t, os.WriteFile("launcher", []byte(`trap ": >$1.signaled; exit" TERM; [ $1 = srun ] || PMI_RANK=0 bash rank & : >$1.runs; `+wait), 0o600))
 	w := startScript(t, `mkfifo idle; (exec -a srun bash launcher srun) & srun=$!; (exec -a mpirun bash launcher mpirun) &
 		trap 'kill $srun; : >trapped; exit' TERM; until [ -e rank.runs -a -e srun.runs -a -e mpirun.runs ]; do :; done; : >ready; `+wait)
-	w.hasGuardService, w.loop = true, loop.New(nil)
+	w.server = &ledger.Server{}
 	_, err := w.SignalAll(syscall.SIGTERM, syscall.SIGCONT)
 	check(t, err)
 	must.Await(t, time.Minute, "the rank and the script have their signals", func() bool { return exists("saving") && exists("trapped") })
@@ -43,7 +43,7 @@ func TestLaunchersOutlastTheirRanks(t *testing.T) {
 func TestRemainsOfCommandDoNotDelayRestart(t *testing.T) {
 	t.Chdir(t.TempDir())
 	w := startScript(t, `(trap '' TERM; `+idle+`) & wait`)
-	w.Script, w.hasGuardService, w.loop = false, true, loop.New(nil)
+	w.plan.Script, w.server = false, &ledger.Server{}
 	_, err := w.SignalAll(syscall.SIGTERM, syscall.SIGCONT)
 	check(t, err)
 	must.Await(t, time.Minute, "no process is left", func() bool {

@@ -22,14 +22,14 @@ const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 // exportsToTasks returns the variables that make srun pass rankVariables on, in a job with --export=NONE or with a list
 // of names. The tasks of a private cluster also get a PATH that ends with the directory of rollcall, because the
 // libraries run that command. An entry of the user for the same variable comes later, and therefore wins.
-func (s *setup) exportsToTasks() map[string]string {
+func (j jobPlan) exportsToTasks() map[string]string {
 	added := slices.Clone(rankVariables)
-	if self, err := os.Executable(); err == nil && s.private != nil && !strings.ContainsAny(self, `,:"'`) {
+	if self, err := os.Executable(); err == nil && j.hasStartedCluster && !strings.ContainsAny(self, `,:"'`) {
 		added = append(added, "PATH="+defaultPath+":"+filepath.Dir(self))
 	}
 	set := map[string]string{}
 	for _, name := range exportVariables {
-		list := strings.Split(s.Getenv(name), ",")
+		list := strings.Split(j.Getenv(name), ",")
 		if list[0] == "" || slices.ContainsFunc(list, func(entry string) bool { return strings.EqualFold(entry, "ALL") }) {
 			continue
 		}

@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-
-	"rollcall/cmd/internal/job/private"
 )
 
 func TestSrunExportsTheVariablesOfRanks(t *testing.T) {
@@ -19,9 +17,9 @@ func TestSrunExportsTheVariablesOfRanks(t *testing.T) {
 		"": {}, "ALL": {}, "A=1,all": {}, "NONE": {"SLURM_EXPORT_ENV": own}, "PATH,A=1": {"SLURM_EXPORT_ENV": own + ",PATH,A=1"},
 		own: {"SLURM_EXPORT_ENV": own},
 	} {
-		s := &setup{private: &private.Cluster{}}
-		s.Getenv = func(name string) string { return map[string]string{"SLURM_EXPORT_ENV": list}[name] }
-		if diff := cmp.Diff(want, s.exportsToTasks()); diff != "" {
+		plan := jobPlan{daemonFacts: daemonFacts{hasStartedCluster: true}}
+		plan.Getenv = func(name string) string { return map[string]string{"SLURM_EXPORT_ENV": list}[name] }
+		if diff := cmp.Diff(want, plan.exportsToTasks()); diff != "" {
 			t.Errorf("--export=%s (-want +got):\n%s", list, diff)
 		}
 	}

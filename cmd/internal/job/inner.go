@@ -12,6 +12,7 @@ import (
 	"rollcall/cmd/internal/job/cluster"
 	"rollcall/cmd/internal/job/guard"
 	"rollcall/cmd/internal/job/hostfile"
+	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/view/publish"
 )
@@ -20,82 +21,101 @@ import (
 // joins the node's guard and replaces itself with the rank. If the user's script contains it, the script may test for
 // the exit code 75, so it stays, and runs an inner wrapper of the first kind as its command.
 
-// joinGuard puts an inner wrapper under its node's guard. It returns true if the process must exit with the result, and
-// false if it must stay around its command. It does not return if it has replaced the process.
-func (s *setup) joinGuard(ctx context.Context) (result Result, mustExit bool) {
-	if s.outer.IsUnprotected {
-		return s.reportFailedStart(proctree.Become(s.Command, s.outer.RankEnvironment(hostfile.FindLocal(s.outer.HostList, s.Getenv)))), true
+// joinGuard puts an inner wrapper under its node's guard. It returns a result if the process must exit. Otherwise the
+// wrapper must stay around its command, and the admission is nil if it has no guard. The function does not return if it
+// has replaced the process.
+func joinGuard(ctx context.Context, in invocation, log *journal.Logger) (*guard.Admission, *Result) {
+	if in.outer.IsUnprotected {
+		err := proctree.Become(in.Command, in.outer.RankEnvironment(hostfile.FindLocal(in.outer.HostList, in.Getenv)))
+		return nil, new(reportFailedStart(log, err))
 	}
 	// No guard can signal the first process of its own PID namespace.
-	if len(s.outer.Addresses) == 0 && s.outer.ID == "" || os.Getpid() == 1 {
-		return Result{}, false
+	if len(in.outer.Addresses) == 0 && in.outer.ID == "" || os.Getpid() == 1 {
+		return nil, nil
 	}
-	conn, err := guard.Join(ctx, s.outer, s.Socket)
+	admission, err := guard.Join(ctx, in.outer, in.Socket)
 	switch {
 	case ctx.Err() != nil:
-		return Result{Signal: syscall.SIGTERM}, true
+		return nil, &Result{Signal: syscall.SIGTERM}
 	case errors.Is(err, guard.ErrPlanEnded):
-		return Result{Code: CodeLost}, true
+		return nil, &Result{Code: CodeLost}
 	case err != nil:
-		s.log.Printf("warning: this rank has no guard, so a wrapper stays around it: %v", err)
-		return Result{}, false
-	case !s.outer.Replace:
-		s.guard, s.outer.Replace, s.Command = conn, true, append(s.ownCommand("run", "--"), s.Command...)
-		return Result{}, false
+		log.Printf("warning: this rank has no guard, so a wrapper stays around it: %v", err)
+		return nil, nil
+	case !in.outer.Replace:
+		return admission, nil
 	}
-	command := s.Command
+	command := in.Command
 	if _, err := proctree.LookPath(command[0]); err != nil { // Launchers also search the working directory.
 		if _, err := proctree.LookPath("./" + command[0]); err == nil {
 			command = append([]string{"./" + command[0]}, command[1:]...)
 		}
 	}
-	return s.reportFailedStart(proctree.Become(command, s.outer.RankEnvironment(s.findOwnNode()))), true
+	err = proctree.Become(command, in.outer.RankEnvironment(findOwnNode(in)))
+	return nil, new(reportFailedStart(log, err))
 }
 
 // findOwnNode returns the position of the local node in the outer wrapper's list, or -1.
-func (s *setup) findOwnNode() int {
-	if i := hostfile.FindLocal(s.outer.HostList, s.Getenv); i >= 0 {
+func findOwnNode(in invocation) int {
+	if i := hostfile.FindLocal(in.outer.HostList, in.Getenv); i >= 0 {
 		return i
 	}
-	reader, err := publish.Open(s.Socket)
+	reader, err := publish.Open(in.Socket)
 	if err != nil {
 		return -1
 	}
 	defer reader.Close()
 	name, _ := reader.Node()
-	nodes := s.outer.NodeList()
+	nodes := in.outer.NodeList()
 	return slices.Index(nodes, policy.Node{Name: name, Watched: true})
 }
 
-// prepareNested prepares an inner wrapper that stays around its command. It ignores its own options. If it has no
-// guard, it watches the outer wrapper's nodes itself.
-func (s *setup) prepareNested(ctx context.Context) error {
-	s.watchNothing(s.outer.HostList)
-	s.config.Role, s.config.MaxNodes, s.config.TrustsSuccess = policy.Rank, s.config.Candidates, true
-	s.config.SurvivesLosses = s.outer.InPlace
-	if s.guard != nil {
-		s.config.Self = s.findOwnNode()
-		return nil
-	}
-	c, err := cluster.Attach(ctx, s.Socket)
+// planNested returns the plan of an inner wrapper that stays around its command, and watches no node. Such a wrapper
+// ignores its own options.
+func planNested(in invocation) jobPlan {
+	c := unwatchedNodes(in.outer.HostList, in.Getenv)
+	c.Role = policy.Rank
+	c.MaxNodes = c.Candidates
+	c.TrustsSuccess = true
+	c.SurvivesLosses = in.outer.InPlace
+	return jobPlan{request: request{invocation: in}, config: c}
+}
+
+// planGuardedRank plans an inner wrapper that a guard has admitted. Its command is another inner wrapper, which becomes
+// the rank.
+func planGuardedRank(in invocation) jobPlan {
+	in.outer = new(*in.outer)
+	in.outer.Replace = true
+	in.Command = append(in.ownCommand("run", "--"), in.Command...)
+	j := planNested(in)
+	j.config.Self = findOwnNode(in)
+	return j
+}
+
+// planUnguardedRank plans an inner wrapper that has no guard, and therefore watches the outer wrapper's nodes itself. The
+// cluster is nil if it cannot do that either.
+func planUnguardedRank(ctx context.Context, in invocation, log *journal.Logger) (jobPlan, *cluster.Cluster, error) {
+	j := planNested(in)
+	c, err := cluster.Attach(ctx, in.Socket)
 	if err == nil {
-		nodes := s.outer.NodeList()
+		nodes := in.outer.NodeList()
 		if self := slices.Index(nodes, policy.Node{Name: c.Self, Watched: true}); self >= 0 {
-			s.config.Timing, s.config.Nodes, s.config.Self = s.outer.Timing, nodes, self
-			s.config.Candidates, s.config.MaxNodes = len(nodes), len(nodes)
-			s.cluster, c.Port = c, s.outer.Port
-			c.Watch(&s.config)
-			return nil
+			j.isWatched = true
+			j.config.Timing = in.outer.Timing
+			j.config.Nodes, j.config.Self = nodes, self
+			j.config.Candidates, j.config.MaxNodes = len(nodes), len(nodes)
+			c.Port = in.outer.Port
+			return j, c, nil
 		}
 		err = fmt.Errorf("the outer wrapper does not watch %s", c.Self)
-	} else if s.outer.MayRestart && (len(s.outer.Addresses) > 0 || s.outer.ID != "") {
+	} else if in.outer.MayRestart && (len(in.outer.Addresses) > 0 || in.outer.ID != "") {
 		err = fmt.Errorf("this rank has neither a guard nor a daemon, so it could run beside a restarted job: %w; "+
 			"mount /run/rollcall into the container, or put rollcall run outside it unless Docker starts it", err)
 		// Any other rank may be in a container that a guard finds from outside, as with Apptainer, so it must run.
-		if len(s.outer.Addresses) > 0 || os.Getpid() == 1 {
-			return err
+		if len(in.outer.Addresses) > 0 || os.Getpid() == 1 {
+			return jobPlan{}, nil, err
 		}
 	}
-	s.log.Printf("warning: the job's nodes are not watched from this node: %v", err)
-	return ctx.Err()
+	log.Printf("warning: the job's nodes are not watched from this node: %v", err)
+	return j, nil, ctx.Err()
 }

@@ -9,10 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"rollcall/cmd/internal/job/cluster"
 	"rollcall/cmd/internal/job/guard"
 	"rollcall/cmd/internal/job/handoff"
-	"rollcall/cmd/internal/job/hostfile"
 	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/ledger"
 	"rollcall/cmd/internal/job/policy"
@@ -20,14 +18,12 @@ import (
 )
 
 // slurmHandoff returns the handoff that the tasks of a launcher's command get in a Slurm job that may restart.
-func slurmHandoff(command string) *handoff.Handoff {
-	s := &setup{
-		Options: Options{Command: strings.Fields(command), Getenv: func(string) string { return "" }}, cluster: &cluster.Cluster{},
-		server: &ledger.Server{Addresses: []string{"127.0.0.1:1"}, Secret: strconv.Itoa(os.Getpid())}, guardStep: overlappingStep,
-	}
-	s.hosts, _ = hostfile.FromNames([]string{"n1", "n2"})
-	s.config.Nodes, s.config.Restarts = []policy.Node{{Name: "n1"}, {Name: "n2"}}, 1
-	return s.newHandoff(&policy.Plan{Nodes: []int{0, 1}}).WithoutSecret()
+func slurmHandoff(t *testing.T, command string) *handoff.Handoff {
+	plan := watchedPlan(t, Options{Command: strings.Fields(command), Restarts: 1, Getenv: func(string) string { return "" }}, "n1", "n2")
+	plan.guardStep = overlappingStep
+	r := testLauncher(t, plan)
+	r.server = &ledger.Server{Addresses: []string{"127.0.0.1:1"}, Secret: strconv.Itoa(os.Getpid())}
+	return r.handoffWithServer(&policy.Plan{Nodes: []int{0, 1}}).WithoutSecret()
 }
 
 // TestInnerWrapperWaitsOnlyForGuardThatStartsLater finds no guard, as in a container with its own PID namespace.
@@ -39,7 +35,7 @@ func TestInnerWrapperWaitsOnlyForGuardThatStartsLater(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			if _, err := guard.Join(t.Context(), slurmHandoff(command), ""); err == nil || time.Since(began) != want {
+			if _, err := guard.Join(t.Context(), slurmHandoff(t, command), ""); err == nil || time.Since(began) != want {
 				t.Errorf("%s: got %v after %v", command, err, time.Since(began))
 			}
 		})
@@ -51,7 +47,7 @@ func TestFirstProcessOfContainerNeedsDaemon(t *testing.T) {
 	must.NeedRoot(t, "needs root to create a PID namespace")
 	inner := wrap(t, "true")
 	cmd := exec.Command("unshare", append([]string{"--pid", "--fork", "--mount-proc"}, inner.Args...)...)
-	cmd.Env = append(inner.Env, handoff.Variable+"="+slurmHandoff("bash slurm_script").Encode())
+	cmd.Env = append(inner.Env, handoff.Variable+"="+slurmHandoff(t, "bash slurm_script").Encode())
 	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "neither a guard nor a daemon") {
 		t.Errorf("got %.200q, %v", out, err)
 	}
@@ -60,9 +56,11 @@ func TestFirstProcessOfContainerNeedsDaemon(t *testing.T) {
 // TestLaterProcessOfContainerWarnsOfSecondCopy imitates docker run --init without the daemon's socket.
 func TestLaterProcessOfContainerWarnsOfSecondCopy(t *testing.T) {
 	messages := new(strings.Builder)
-	s := &setup{Options: Options{Socket: t.TempDir() + "/none", Getenv: os.Getenv}, log: journal.NewLogger(messages), outer: slurmHandoff("bash job")}
-	check(t, s.prepareNested(t.Context()))
-	if s.log.Flush(); !strings.Contains(messages.String(), "could run beside a restarted job") {
+	log := journal.NewLogger(messages)
+	in := invocation{Options: Options{Socket: t.TempDir() + "/none", Getenv: os.Getenv}, outer: slurmHandoff(t, "bash job")}
+	_, _, err := planUnguardedRank(t.Context(), in, log)
+	check(t, err)
+	if log.Flush(); !strings.Contains(messages.String(), "could run beside a restarted job") {
 		t.Errorf("got the messages %q", messages)
 	}
 	if !strings.Contains(messages.String(), "mount /run/rollcall") { // A wrapper outside cannot find Docker's processes.

@@ -1,13 +1,17 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"syscall"
 	"time"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/job/cluster"
+	"rollcall/cmd/internal/job/guard"
 	"rollcall/cmd/internal/job/journal"
+	"rollcall/cmd/internal/job/private"
 )
 
 // These are the exit codes that the wrapper chooses itself.
@@ -21,7 +25,8 @@ const (
 // RestartsMax is the largest value of Options.Restarts.
 const RestartsMax = 10000
 
-// Options holds the command line of a wrapper. Zero values select the defaults.
+// Options holds the command line of a wrapper. Zero values select the defaults. The package comment lists the steps
+// for a new option.
 type Options struct {
 	Command  []string
 	Socket   string   // Socket is the path of the daemon's API socket.
@@ -82,36 +87,67 @@ func Run(ctx context.Context, o Options) (Result, error) {
 func run(ctx context.Context, o Options) (Result, error) {
 	log := journal.NewLogger(o.Stderr)
 	defer log.Flush()
-	s, err := newSetup(o, log)
+	in, err := readInvocation(o)
 	if err != nil {
 		return Result{}, err
 	}
 	if len(o.Command) == 0 {
-		return Result{}, s.printScriptCode()
+		return Result{}, printScriptCode(in, log)
 	}
-	if s.outer != nil && !o.DryRun {
-		if result, mustExit := s.joinGuard(ctx); mustExit {
-			return result, nil
+	var admission *guard.Admission
+	if in.outer != nil && !o.DryRun {
+		var exit *Result
+		admission, exit = joinGuard(ctx, in, log)
+		if exit != nil {
+			return *exit, nil
 		}
 	}
 	signals := proctree.Signals()
-	defer s.stopPrivateCluster()
-	switch canceled, err := s.prepareUnlessCanceled(ctx); {
+	preparation, stop := watchSignals(ctx, cancelingSignals) // The start of a private cluster can take long.
+	plan, open, err := prepare(preparation, in, admission, log)
+	defer open.private.Stop()
+	switch canceled := stop(); {
 	case canceled != 0:
 		return Result{Signal: canceled}, nil
 	case err != nil:
 		return Result{}, err
+	case o.DryRun:
+		return Result{}, printPlan(ctx, plan, log)
 	}
-	if o.DryRun {
-		return Result{}, s.describe(ctx)
-	}
-	return s.wrap(ctx, signals)
+	return runPlan(ctx, chooseWaits(ctx, plan), open, log, signals)
 }
 
-// prepareUnlessCanceled calls prepare, which can take as long as the start of a private cluster. It returns the signal
-// that has canceled the job meanwhile, or 0.
-func (s *setup) prepareUnlessCanceled(ctx context.Context) (syscall.Signal, error) {
-	ctx, stop := watchSignals(ctx, cancelingSignals)
-	err := s.prepare(ctx)
-	return stop(), err
+// connections holds what a wrapper has opened before it runs its plan.
+type connections struct {
+	cluster *cluster.Cluster // cluster is nil if no node is watched.
+	private *private.Cluster // private is nil unless the wrapper has started a cluster for the job.
+	guard   *guard.Admission // guard is nil unless an inner wrapper stays around a rank that has a guard.
+}
+
+// prepare finds the daemons, and plans the job. It changes nothing outside the process, except that it may start a
+// private cluster, which it also returns after an error. The admission is nil unless a guard has admitted the wrapper.
+func prepare(ctx context.Context, in invocation, admission *guard.Admission, log *journal.Logger) (jobPlan, connections, error) {
+	switch {
+	case admission != nil:
+		return planGuardedRank(in), connections{guard: admission}, nil
+	case in.outer != nil:
+		plan, c, err := planUnguardedRank(ctx, in, log)
+		return plan, connections{cluster: c}, err
+	}
+	r, err := readRequest(in)
+	if err != nil {
+		return jobPlan{}, connections{}, err
+	}
+	open, err := findDaemons(ctx, r, log)
+	if err == nil {
+		r = adaptToDaemons(r, open, log)
+	}
+	if ctx.Err() != nil {
+		return jobPlan{}, open, ctx.Err()
+	}
+	if err != nil {
+		log.Printf("warning: the job's nodes are not watched: %v", err)
+	}
+	plan, err := planJob(ctx, r, readMembership(ctx, r, open), log)
+	return plan, open, cmp.Or(err, ctx.Err())
 }

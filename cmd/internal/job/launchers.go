@@ -36,7 +36,7 @@ type launcherWatch struct {
 	mustOverlap bool
 
 	mutex   sync.Mutex
-	running map[proctree.Process]*launcherRun
+	running map[proctree.Process]*tracedLauncher
 	// failure describes the first launcher whose result cannot be known, or that has failed by itself in a restart. It
 	// is empty if there is none.
 	failure string
@@ -50,8 +50,8 @@ type launcherWatch struct {
 	hasUnclear bool
 }
 
-// launcherRun is a launcher that has not ended.
-type launcherRun struct {
+// tracedLauncher is a launcher that has not ended.
+type tracedLauncher struct {
 	line    string
 	argv    []string
 	hasStep bool // hasStep is false for a remote shell.
@@ -67,12 +67,12 @@ type launcherRun struct {
 
 // isDispensable reports whether the script may end the launcher, or leave it running, and still have all its results.
 // Any other launcher may have been cut short at a deadline that it missed only because the job has fewer nodes.
-func (r *launcherRun) isDispensable() bool {
+func (r *tracedLauncher) isDispensable() bool {
 	return launch.IsMonitor(r.argv) || (r.isCompanion && !r.isOverdue)
 }
 
 func newLauncherWatch() *launcherWatch {
-	return &launcherWatch{running: map[proctree.Process]*launcherRun{}, unfinished: map[destination]bool{}}
+	return &launcherWatch{running: map[proctree.Process]*tracedLauncher{}, unfinished: map[destination]bool{}}
 }
 
 // Begin recognizes a launcher by the name of its file or by its first argument, so its directory does not matter.
@@ -82,7 +82,7 @@ func (l *launcherWatch) Begin(p proctree.Process, isNew bool) proctree.Interest 
 	argv := p.Arguments()
 	names := []string{p.Name(), filepath.Base(argv[0])}
 	isOneOf := func(list ...string) bool { return slices.Contains(list, names[0]) || slices.Contains(list, names[1]) }
-	run := &launcherRun{line: fmt.Sprintf("%.200q", launch.Quote(argv)), argv: argv, hasStep: slices.ContainsFunc(names, launch.IsLauncher)}
+	run := &tracedLauncher{line: fmt.Sprintf("%.200q", launch.Quote(argv)), argv: argv, hasStep: slices.ContainsFunc(names, launch.IsLauncher)}
 	switch {
 	case run.hasStep && l.mustOverlap && isNew:
 		return l.overlap(p, run)
@@ -130,7 +130,7 @@ func (l *launcherWatch) Alarm(p proctree.Process) {
 
 // overlap adapts a new launcher to an old step that still holds resources. Such a launcher waits for no other step, so
 // the restart fails if another one runs.
-func (l *launcherWatch) overlap(p proctree.Process, run *launcherRun) proctree.Interest {
+func (l *launcherWatch) overlap(p proctree.Process, run *tracedLauncher) proctree.Interest {
 	for _, other := range l.running {
 		if other.hasStep {
 			l.fail(fmt.Sprintf("the script's command %s would share the resources of another step, because Slurm has not released "+
@@ -197,7 +197,7 @@ func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, sender p
 
 // noteSuccess makes the running launchers companions of one that has succeeded. A monitor does that for no launcher,
 // and a remote shell for no step, because scripts use both to look after their main step.
-func (l *launcherWatch) noteSuccess(run *launcherRun) {
+func (l *launcherWatch) noteSuccess(run *tracedLauncher) {
 	if launch.IsMonitor(run.argv) {
 		return
 	}
@@ -300,51 +300,4 @@ func (l *launcherWatch) noteCompleteJob() {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	clear(l.unfinished)
-}
-
-// watchScript traces a whole script while a node may be missing, and decides on isAffected when the script has exited.
-func (w *wrapper) watchScript() {
-	if !w.Script || w.InPlace || w.cluster == nil || w.isJudged {
-		return
-	}
-	isComplete := w.cluster.IsValid() && !slices.ContainsFunc(w.released.exclude(w.planNodes), w.isOutOfView)
-	w.noteMissingNodes(isComplete)
-	switch {
-	case w.tree.Exited && w.launchers == nil:
-		w.isJudged, w.isAffected = true, !isComplete
-	case w.tree.Exited:
-		w.isJudged = true
-		w.isAffected, w.hidesFailure = w.launchers.judge(w.nodeStates())
-	case isComplete && w.launchers == nil:
-	case isComplete && w.launchers.isRestart:
-		w.launchers.noteCompleteJob()
-	case isComplete:
-		w.tree.Untrace()
-		w.launchers = nil
-	case w.launchers == nil:
-		w.launchers = newLauncherWatch()
-		w.tree.Trace(w.launchers)
-	}
-}
-
-// noteMissingNodes updates the field missed.
-func (w *wrapper) noteMissingNodes(isComplete bool) {
-	if isComplete {
-		w.missed = nil
-		return
-	}
-	if w.missed == nil {
-		w.missed = map[int]bool{}
-	}
-	for _, i := range w.planNodes {
-		w.missed[i] = w.missed[i] || w.isOutOfView(i)
-	}
-}
-
-// stopWatchingLaunchers lets a held launcher end. The wrapper calls it when it has told the command to end, so later
-// results show nothing.
-func (w *wrapper) stopWatchingLaunchers() {
-	w.tree.Untrace()
-	w.isAffected = w.isAffected || !w.isJudged
-	w.isJudged = true
 }

@@ -217,7 +217,7 @@ func TestFirstStartMayPassOnWarningDuringOutage(t *testing.T) {
 // TestRestartThatItsOwnerEndsHasNotFailed guards a job that scancel --full --signal=TERM stops from being requeued.
 func TestRestartThatItsOwnerEndsHasNotFailed(t *testing.T) {
 	l := newLauncherWatch()
-	l.isRestart, l.running[1] = true, &launcherRun{argv: []string{"srun", "app"}, hasStep: true}
+	l.isRestart, l.running[1] = true, &tracedLauncher{argv: []string{"srun", "app"}, hasStep: true}
 	if mustHold := l.End(1, unix.WaitStatus(syscall.SIGTERM), proctree.OutsideSender); mustHold || !l.haveAllSucceeded() {
 		t.Errorf("the restart has failed: %s", l.firstFailure())
 	}

@@ -41,9 +41,9 @@ type nodeStates map[string]bool
 // nodeStates covers the time since the script last had all its nodes. Without a valid view, any node may be missing.
 func (w *wrapper) nodeStates() nodeStates {
 	states := nodeStates{}
-	for i, n := range w.config.Nodes {
+	for i, n := range w.plan.config.Nodes {
 		isSteady := n.Watched && slices.Contains(w.planNodes, i) && !w.missed[i] && w.cluster.IsValid()
-		states[n.Name], states[w.slurmNames[i]] = isSteady, isSteady
+		states[n.Name], states[w.plan.slurmNames[i]] = isSteady, isSteady
 	}
 	delete(states, "")
 	return states

@@ -14,20 +14,22 @@ import (
 	"rollcall/cmd/internal/job/policy"
 )
 
+// This file connects a wrapper to the job's journal.
+
 // journalPath returns the file for the losses of the wrapper's job, or "" if the wrapper knows no job. It prefers
 // directories that all nodes are likely to share. A script can change to a local one before it starts a wrapper.
-func (s *setup) journalPath() string {
-	id := handoff.BatchID(s.Getenv)
-	dirs := []string{s.Getenv("SLURM_SUBMIT_DIR"), s.Getenv("PBS_O_WORKDIR"), ".", s.Getenv("HOME")}
+func (j jobPlan) journalPath() string {
+	id := handoff.BatchID(j.Getenv)
+	dirs := []string{j.Getenv("SLURM_SUBMIT_DIR"), j.Getenv("PBS_O_WORKDIR"), ".", j.Getenv("HOME")}
 	switch {
-	case s.outer != nil:
-		return s.outer.Journal
-	case s.Script: // The line runs in the directory that has the job's output by default.
+	case j.outer != nil:
+		return j.outer.Journal
+	case j.Script: // The line runs in the directory that has the job's output by default.
 		dirs = slices.Insert(dirs, 0, ".")
 	case id != "":
-	case s.Dir != "":
-		id, dirs = "job", []string{s.Dir}
-	case s.config.Role == policy.Launcher:
+	case j.Dir != "":
+		id, dirs = "job", []string{j.Dir}
+	case j.config.Role == policy.Launcher:
 		id = fmt.Sprintf("%s-%d", time.Now().Format("20060102-150405"), os.Getpid())
 	default:
 		return ""
@@ -37,17 +39,23 @@ func (s *setup) journalPath() string {
 	return path
 }
 
-// openJournal prepares the wrapper's journal. The file is created only after a loss.
-func (s *setup) openJournal() {
-	c := &s.config
-	if s.cluster == nil {
-		return
+// openJournal prepares the journal of a wrapper that watches its nodes. The file is created only after a loss.
+func (w *wrapper) openJournal() {
+	w.journal = &journal.Journal{Log: w.log, Path: w.plan.journalPath(), Host: w.cluster.Self, Slurm: w.plan.slurm, CommentDelay: w.requeueRule.delay}
+}
+
+// reportEarlierRun points to the losses before a requeue, unless another peer does that.
+func (w *wrapper) reportEarlierRun() {
+	first := w.plan.config.FirstPlan()
+	if w.journal != nil && w.plan.Getenv("SLURM_RESTART_COUNT") != "" && w.plan.speaksForJob(&first) {
+		w.journal.ReportEarlierRun()
 	}
-	s.journal = &journal.Journal{Log: s.log, Path: s.journalPath(), Host: s.cluster.Self, Slurm: s.slurm}
-	if c.Role != policy.Launcher {
-		s.journal.CommentDelay = policy.RequeueDelay(c.Self)
+}
+
+// summarize prints the summary of the job's losses, unless the wrapper is one of several that would print it.
+func (w *wrapper) summarize() {
+	if w.printsSummary {
+		w.journal.Summarize()
 	}
-	if first := c.FirstPlan(); s.Getenv("SLURM_RESTART_COUNT") != "" && c.Role != policy.Rank && s.speaksForJob(&first) {
-		s.journal.ReportEarlierRun()
-	}
+	w.journal.Flush()
 }

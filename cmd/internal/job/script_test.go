@@ -3,7 +3,6 @@ package job
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"runtime"
 	"slices"
@@ -14,23 +13,30 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/host/proctree"
-	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/tests/must"
 )
 
 func exists(name string) bool { _, err := os.Stat(name); return err == nil }
 
-// scriptSetup returns the setup of a whole script in the Slurm job 7.
-func scriptSetup(t *testing.T) *setup {
-	s, err := prepareWith(t, Options{Command: []string{"true"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2]")
+// scriptPlan returns the plan of a whole script in the Slurm job 7.
+func scriptPlan(t *testing.T) jobPlan {
+	plan, err := planWith(t, Options{Command: []string{"true"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2]")
 	check(t, err)
-	s.Script, s.config.KillWait = true, 30*time.Second
-	return s
+	plan.Script, plan.config.KillWait = true, 30*time.Second
+	return plan
+}
+
+// testLauncher returns the runner of a plan on a node without a daemon.
+func testLauncher(t *testing.T, plan jobPlan) *launcherRunner {
+	r := newLauncherRunner(plan, connections{}, discardLog(t))
+	t.Cleanup(r.removeHostfile)
+	t.Cleanup(r.cancel)
+	return r
 }
 
 // startScript runs a whole script in the current directory, and waits until it has created the file "ready".
-func startScript(t *testing.T, script string) *wrapper {
+func startScript(t *testing.T, script string) *launcherRunner {
 	runtime.LockOSThread()
 	t.Cleanup(runtime.UnlockOSThread)
 	tree, err := proctree.Start([]string{"bash", "-c", script}, os.Environ(), 0)
@@ -40,7 +46,9 @@ func startScript(t *testing.T, script string) *wrapper {
 		unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0) // Other tests leave their orphans to init.
 	})
 	must.Await(t, time.Minute, "the script runs", func() bool { return exists("ready") })
-	return &wrapper{setup: scriptSetup(t), tree: tree}
+	r := testLauncher(t, scriptPlan(t))
+	r.tree = tree
+	return r
 }
 
 // idle is the end of a script that waits for a signal, and starts no process meanwhile.
@@ -54,8 +62,8 @@ func TestTrapOutlastsKillButLateLauncherDoesNot(t *testing.T) {
 	check(t, err)
 	w.trapEnd = w.trapEnd.Add(time.Hour) // The result must not depend on the load.
 	must.Await(t, time.Minute, "the script has ended", func() bool { w.SignalAll(syscall.SIGKILL); return w.tree.Empty })
-	if !exists("saved") || w.doubt.Load() == nil {
-		t.Errorf("the trap has finished: %t; the job must be requeued: %t; want both", exists("saved"), w.doubt.Load() != nil)
+	if !exists("saved") || w.doubt.reason() == "" {
+		t.Errorf("the trap has finished: %t; the job must be requeued: %t; want both", exists("saved"), w.doubt.reason() != "")
 	}
 }
 
@@ -69,15 +77,15 @@ func TestEndOfScriptSparesRequestsToSlurm(t *testing.T) {
 	go func() {
 		var err error
 		for i := 0; i < 50 && err == nil; i++ {
-			_, err = w.slurm.Status(t.Context())
+			_, err = w.plan.slurm.Status(t.Context())
 		}
 		failure <- err
 	}()
 	for len(failure) == 0 {
 		w.SignalAll(syscall.SIGKILL)
 	}
-	if err := <-failure; err != nil || w.doubt.Load() != nil {
-		t.Errorf("a request has failed: %v; the job must be requeued: %t", err, w.doubt.Load() != nil)
+	if err := <-failure; err != nil || w.doubt.reason() != "" {
+		t.Errorf("a request has failed: %v; the job must be requeued: %t", err, w.doubt.reason() != "")
 	}
 }
 
@@ -102,10 +110,10 @@ func TestWarnedJobIsRequeuedUnlessItHasASuccessor(t *testing.T) {
 			"scontrol": `if [ "$1 $2" = "requeue Incomplete" ]; then : >requeued; kill $PPID; else echo ` + line + `; fi`,
 		})
 		w := startScript(t, idle)
-		w.ctx, w.log, w.canceled = t.Context(), journal.NewLogger(io.Discard), syscall.SIGTERM
-		w.config.Role, w.config.IsBatchJob, w.hasBatchHost, w.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
+		w.canceled = syscall.SIGTERM
+		w.plan.config.Role, w.plan.config.IsBatchJob, w.plan.hasBatchHost, w.plan.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
 		w.finish(policy.ExitLost)
-		if w.log.Flush(); exists("requeued") != requeues {
+		if exists("requeued") != requeues {
 			t.Errorf("%s: the job was requeued: %t", line, !requeues)
 		}
 	}
@@ -138,13 +146,14 @@ func TestRestartCountRisesAcrossRequeues(t *testing.T) {
 	t.Chdir(t.TempDir())
 	var counts []string
 	for _, requeues := range []string{"", " SLURM_RESTART_COUNT=1", " SLURM_RESTART_COUNT=2"} {
-		s, err := prepareWith(t, Options{Command: []string{"true"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2]"+requeues)
+		plan, err := planWith(t, Options{Command: []string{"true"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2]"+requeues)
 		check(t, err)
-		s.Script = true
+		plan.Script = true
+		w := testLauncher(t, plan)
 		for restarts := range 2 {
 			p := &policy.Plan{Restarts: restarts, Nodes: []int{0, 1}}
-			s.countStart(p)
-			counts = append(counts, s.slurmVariables(p)["SLURM_RESTART_COUNT"])
+			w.countStart(p)
+			counts = append(counts, plan.slurmVariables(p, w.earlierRestarts)["SLURM_RESTART_COUNT"])
 		}
 	}
 	if want := []string{"", "1", "2", "3", "4", "5"}; !slices.Equal(counts, want) {
@@ -153,7 +162,8 @@ func TestRestartCountRisesAcrossRequeues(t *testing.T) {
 }
 
 func TestSignalWhileScriptEndsCausesRequeue(t *testing.T) {
-	w := &wrapper{setup: &setup{Options: Options{Script: true}}, trapEnd: time.Now()}
+	w := testLauncher(t, scriptPlan(t))
+	w.trapEnd = time.Now()
 	w.forward(syscall.SIGTERM)
 	if err := w.Start(&policy.Plan{Restarts: 1}); w.canceled != 0 || !errors.Is(err, errInDoubt) {
 		t.Errorf("the job was canceled by the signal %d, or the next start returned %v instead of asking for a requeue", w.canceled, err)

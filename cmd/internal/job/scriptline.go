@@ -2,7 +2,6 @@ package job
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -42,33 +41,33 @@ var (
 )
 
 // printScriptCode prints the code for the line. It prints nothing if it fails.
-func (s *setup) printScriptCode() error {
-	if id := s.Getenv("SLURM_JOB_ID"); s.outer != nil || id != "" && s.Getenv(scriptVariable) == id {
+func printScriptCode(in invocation, log *journal.Logger) error {
+	if id := in.Getenv("SLURM_JOB_ID"); in.outer != nil || id != "" && in.Getenv(scriptVariable) == id {
 		return nil
 	}
-	if !s.isBatchScript() {
+	if !in.isBatchScript() {
 		return errors.New("--script applies only to a Slurm job's script, so this script runs unprotected; " +
 			"put rollcall run in front of its launcher instead")
 	}
 	var code string
 	command, err := parentCommand()
 	if err == nil {
-		code, err = s.scriptCode(command)
+		code, err = scriptCode(in.Options, command, log)
 	}
 	if err != nil {
-		s.warnUnprotected(err)
+		warnUnprotected(log, err)
 		return nil
 	}
-	_, err = fmt.Fprintln(s.Stdout, code)
+	_, err = fmt.Fprintln(in.Stdout, code)
 	return err
 }
 
-func (s *setup) warnUnprotected(cause error) {
-	s.log.Printf("warning: the script runs unprotected: %v", cause)
+func warnUnprotected(log *journal.Logger, cause error) {
+	log.Printf("warning: the script runs unprotected: %v", cause)
 }
 
 // scriptCode returns the code that replaces the given command of a shell with a wrapper.
-func (s *setup) scriptCode(command []string) (string, error) {
+func scriptCode(o Options, command []string, log *journal.Logger) (string, error) {
 	script, err := readScript(command)
 	if err != nil {
 		return "", err
@@ -77,19 +76,19 @@ func (s *setup) scriptCode(command []string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	code := exportCode(command, "GODEBUG", launch.Quote([]string{s.Getenv("GODEBUG") + noPreemption})) +
-		"; exec " + launch.Quote(slices.Concat(s.ownCommand("run", s.scriptFlags()...), command))
+	code := exportCode(command, "GODEBUG", launch.Quote([]string{o.Getenv("GODEBUG") + noPreemption})) +
+		"; exec " + launch.Quote(slices.Concat(o.ownCommand("run", o.scriptFlags()...), command))
 	if isCShell(command) && strings.ContainsAny(code, "!\n") {
 		return "", errors.New("the C shell cannot pass on an argument that contains ! or a newline; remove that character")
 	}
 	if repeated != "" {
-		s.log.Printf("warning: the commands above the line with --script run twice, such as %.80q; move that line to the top", repeated)
+		log.Printf("warning: the commands above the line with --script run twice, such as %.80q; move that line to the top", repeated)
 	}
 	if readsProfile(command) {
-		s.log.Printf("warning: the shell reads its startup files twice, because the line with --script starts it again")
+		log.Printf("warning: the shell reads its startup files twice, because the line with --script starts it again")
 	}
 	if script.Has(signalsOwnGroup) {
-		s.log.Printf("warning: the script does not lead its process group below the wrapper, so $$ names no group; use kill 0 instead")
+		log.Printf("warning: the script does not lead its process group below the wrapper, so $$ names no group; use kill 0 instead")
 	}
 	return code, nil
 }
@@ -152,7 +151,7 @@ func exportCode(command []string, name, value string) string {
 func isCShell(command []string) bool { return len(command) > 0 && strings.HasSuffix(command[0], "csh") }
 
 // scriptFlags returns the arguments of the wrapper that runs the script, up to its command.
-func (o *Options) scriptFlags() []string {
+func (o Options) scriptFlags() []string {
 	flags := []string{"--script", "--restart=" + strconv.Itoa(o.Restarts), "--avoid-degraded=" + strconv.FormatBool(o.AvoidDegraded)}
 	if o.MinNodes > 0 {
 		flags = append(flags, "--min-nodes="+strconv.Itoa(o.MinNodes))
@@ -205,13 +204,13 @@ func readScript(command []string) (shell.Script, error) {
 
 // runsBatchScript reports whether the wrapper has replaced the shell that Slurm started for the batch script. Only then
 // does a restart repeat everything that the job has left to do.
-func (o *Options) runsBatchScript() bool {
+func (o Options) runsBatchScript() bool {
 	return o.Script && o.Getenv("SLURM_TASK_PID") == strconv.Itoa(os.Getpid()) && filepath.Base(scriptPath(o.Command)) == batchScriptName
 }
 
 // receiveScriptSignals gives GODEBUG the value that it had in the shell, and makes the wrapper of a batch script
 // forward all signals. Any other script may have a terminal, so its wrapper must stop with it.
-func (o *Options) receiveScriptSignals() {
+func (o Options) receiveScriptSignals() {
 	own, hasSuffix := strings.CutSuffix(os.Getenv("GODEBUG"), noPreemption)
 	if own == "" {
 		_ = os.Unsetenv("GODEBUG")
@@ -223,23 +222,11 @@ func (o *Options) receiveScriptSignals() {
 	}
 }
 
-// checkSignals warns if a batch script will get a signal both from Slurm and from its wrapper. The wrapper must forward
-// that signal, because it cannot distinguish it from one that scancel --batch sends only to the wrapper.
-func (s *setup) checkSignals(ctx context.Context) {
-	if s.slurm == nil || !s.runsBatchScript() {
-		return
-	}
-	if setting := s.slurm.SignalsAllProcesses(ctx); setting != "" {
-		s.log.Printf("warning: the script can get SIGTERM twice when Slurm ends the job, because Slurm has %s; "+
-			"make a trap for that signal ignore the second one", setting)
-	}
-}
-
 // runUnprotected replaces a wrapper that could not start its script with that script.
-func (o *Options) runUnprotected(cause error) error {
-	s := &setup{log: journal.NewLogger(o.Stderr)}
-	s.warnUnprotected(cause)
-	s.log.Flush()
+func (o Options) runUnprotected(cause error) error {
+	log := journal.NewLogger(o.Stderr)
+	warnUnprotected(log, cause)
+	log.Flush()
 	set := map[string]string{}
 	if job, _ := slurm.FromEnvironment(o.Getenv); job != nil && len(job.Nodes()) > 0 {
 		set = handoff.JobVariables(job.Nodes(), 0, 0)

@@ -67,10 +67,10 @@ func TestLineWarnsOfSignalsToTheScriptsOwnGroup(t *testing.T) {
 	} {
 		fakeCommands(t, map[string]string{"job": scriptLine + "\n" + body})
 		messages := new(strings.Builder)
-		s := &setup{Options: Options{Getenv: os.Getenv}, log: journal.NewLogger(messages)}
-		_, err := s.scriptCode([]string{"bash", "job"})
+		log := journal.NewLogger(messages)
+		_, err := scriptCode(Options{Getenv: os.Getenv}, []string{"bash", "job"}, log)
 		check(t, err)
-		if s.log.Flush(); strings.Contains(messages.String(), "process group") != want {
+		if log.Flush(); strings.Contains(messages.String(), "process group") != want {
 			t.Errorf("%s: got the messages %q", body, messages)
 		}
 	}

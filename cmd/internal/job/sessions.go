@@ -10,6 +10,7 @@ import (
 	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/launch"
 	"rollcall/cmd/internal/job/ledger"
+	"rollcall/cmd/internal/job/slurm"
 )
 
 // A rank that ssh has started inherits nothing from its job, so a guard takes the user's new sessions from the batch
@@ -26,7 +27,9 @@ const (
 
 // sessionWatch watches the processes on a launcher's host.
 type sessionWatch struct {
-	*setup
+	slurm     *slurm.Job
+	server    *ledger.Server
+	doubt     *doubt
 	origins   []netip.Addr       // origins lists the addresses of the local host.
 	requests  chan chan struct{} // requests receives a channel to close after a check of all processes.
 	firstSeen map[proctree.Process]time.Time
@@ -35,11 +38,11 @@ type sessionWatch struct {
 
 // watchSessions starts a watch if the command can start ranks through ssh, and returns nil otherwise. It also returns
 // nil on a login node, where the user always has other work.
-func (s *setup) watchSessions(ctx context.Context) *sessionWatch {
-	if s.line != nil || !s.hasBatchHost || !s.ownsJob() || launch.IsSrun(s.Command) {
+func watchSessions(ctx context.Context, j jobPlan, server *ledger.Server, d *doubt) *sessionWatch {
+	if j.line != nil || !j.hasBatchHost || !j.ownsJob() || launch.IsSrun(j.Command) {
 		return nil
 	}
-	w := &sessionWatch{setup: s, origins: ledger.LocalAddresses(), requests: make(chan chan struct{}, 1)}
+	w := &sessionWatch{slurm: j.slurm, server: server, doubt: d, origins: ledger.LocalAddresses(), requests: make(chan chan struct{}, 1)}
 	go func() {
 		for w.check(false); ctx.Err() == nil; {
 			select {
@@ -76,7 +79,7 @@ func (w *sessionWatch) refresh() {
 func (w *sessionWatch) check(examinesAll bool) {
 	if err := proctree.Checked(func() { w.examine(examinesAll) }); err != nil {
 		if clear(w.firstSeen); examinesAll && w.isShared {
-			w.doubt.Store(new("its ssh sessions are not known: " + err.Error()))
+			w.doubt.raise("its ssh sessions are not known: " + err.Error())
 		}
 	}
 }

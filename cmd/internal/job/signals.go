@@ -12,7 +12,7 @@ import (
 	"rollcall/cmd/internal/job/policy"
 )
 
-// This file handles the signals that arrive while the wrapper prepares a command, and cannot forward them.
+// This file forwards signals to the command, and handles those that arrive while the wrapper prepares a command.
 
 // cancelingSignals lists the signals that cancel a job, unless the wrapper has inherited them as ignored.
 var cancelingSignals = []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT}
@@ -42,22 +42,73 @@ func watchSignals(parent context.Context, signals []syscall.Signal) (ctx context
 	}
 }
 
-// signalsAgainstRestart returns the signals that end the waits before the start of a plan.
-func (s *setup) signalsAgainstRestart(p *policy.Plan) []syscall.Signal {
+// refuseRestart returns the error for a batch job that got a signal while the wrapper was preparing its restart. The
+// signal would kill the new command before that has set its traps, so the job is requeued instead.
+func (w *wrapper) refuseRestart(s syscall.Signal) error {
+	if !w.plan.Script { // The batch script still runs, and may have answered the signal by submitting its successor.
+		w.canceled = s
+	}
+	return fmt.Errorf("%w: the wrapper got a signal before the command had restarted", errInDoubt)
+}
+
+// signalsAgainstRestart returns the signals that end the waits before a start.
+func (j jobPlan) signalsAgainstRestart(p *policy.Plan) []syscall.Signal {
 	switch {
 	case p.Restarts == 0:
 		return nil
-	case s.Script:
+	case j.Script:
 		return slices.Concat(cancelingSignals, warningSignals)
 	}
 	return cancelingSignals
 }
 
-// refuseRestart returns the error for a batch job that got a signal while the wrapper was preparing its restart. The
-// signal would kill the new command before that has set its traps, so the job is requeued instead.
-func (w *wrapper) refuseRestart(s syscall.Signal) error {
-	if !w.Script { // The batch script still runs, and may have answered the signal by submitting its successor.
+func childSignals() <-chan os.Signal {
+	c := make(chan os.Signal, 1)
+	signal.Notify(c, syscall.SIGCHLD)
+	return c
+}
+
+func (w *wrapper) receiveSignals(signals, children <-chan os.Signal) {
+	for {
+		select {
+		case s := <-signals:
+			w.loop.Post(w.ctx, func(*policy.Input) { w.forward(s.(syscall.Signal)) })
+		case <-children:
+			w.loop.Post(w.ctx, func(*policy.Input) { w.reap() })
+		case <-w.ctx.Done():
+			return
+		}
+	}
+}
+
+func (w *wrapper) forward(s syscall.Signal) {
+	// A job that was really canceled is never requeued.
+	if s == syscall.SIGTERM && w.plan.Script && !w.trapEnd.IsZero() {
+		w.doubt.raise("the wrapper got SIGTERM while it was ending the script")
+		return
+	}
+	if slices.Contains(cancelingSignals, s) && !proctree.WasIgnored(s) {
 		w.canceled = s
 	}
-	return fmt.Errorf("%w: the wrapper got a signal before the command had restarted", errInDoubt)
+	if slices.Contains(warningSignals, s) {
+		w.noteWarning(s)
+	}
+	if w.tree != nil {
+		w.tree.Forward(s)
+	}
+	if w.canceled != 0 { // A shell runs its trap only after a held launcher has ended.
+		w.stopWatchingLaunchers()
+	}
+}
+
+// noteWarning records a warning signal. Slurm sends that signal only once, so a batch script that misses it between two
+// runs is requeued.
+func (w *wrapper) noteWarning(s syscall.Signal) {
+	if w.trial != nil {
+		w.trial.isWarned = true
+	}
+	w.launchers.noteWarning()
+	if w.plan.Script && w.plan.config.IsBatchJob && w.tree != nil && w.tree.Exited && !proctree.WasIgnored(s) {
+		w.doubt.raise("the wrapper got a warning signal before the script had restarted")
+	}
 }

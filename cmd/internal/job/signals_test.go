@@ -2,7 +2,6 @@ package job
 
 import (
 	"cmp"
-	"io"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -85,19 +84,20 @@ func TestSignalBeforeRestartRequeuesJob(t *testing.T) {
 			defer signal.Stop(signals)
 			defer runtime.UnlockOSThread()
 			defer unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
-			s, messages := scriptSetup(t), new(strings.Builder)
-			s.Script, s.Command, s.Restarts = !c.isOneLine, []string{"sleep", "5"}, 2
-			s.log, s.hasBatchHost, s.slurmNames = journal.NewLogger(messages), true, map[int]string{0: "n1", 1: "n2"}
-			s.config.Role, s.config.Scheduled, s.config.IsBatchJob = policy.Launcher, true, true
-			s.config.First, s.config.Restarts, s.config.MinNodes, s.config.Removed = 1, 2, 1, []int{1}
+			plan, messages := scriptPlan(t), new(strings.Builder)
+			plan.Script, plan.Command, plan.Restarts = !c.isOneLine, []string{"sleep", "5"}, 2
+			log := journal.NewLogger(messages)
+			plan.hasBatchHost, plan.slurmNames = true, map[int]string{0: "n1", 1: "n2"}
+			plan.config.Role, plan.config.Scheduled, plan.config.IsBatchJob = policy.Launcher, true, true
+			plan.config.First, plan.config.Restarts, plan.config.MinNodes, plan.config.Removed = 1, 2, 1, []int{1}
 			if c.isOneLine { // The wrapper has recorded the loss of n2 as handled.
 				t.Setenv("TMPDIR", t.TempDir())
 				session, _ := unix.Getsid(0)
 				check(t, os.WriteFile(os.TempDir()+"/rollcall-handled-7."+strconv.Itoa(session), []byte("n2\n"), 0o600))
 			}
-			result, err := s.wrap(t.Context(), signals)
+			result, err := runPlan(t.Context(), chooseWaits(t.Context(), plan), connections{}, log, signals)
 			check(t, err)
-			s.log.Flush()
+			log.Flush()
 			if requeues, _ := os.ReadFile("requeues"); len(requeues) != c.requeues || !exists("sent") {
 				t.Errorf("got %d requeues, want %d; sent: %t; result: %+v; log:\n%s", len(requeues), c.requeues, exists("sent"), result, messages)
 			}
@@ -131,13 +131,11 @@ func TestIgnoredWarningAllowsRestart(t *testing.T) {
 func restartAfterWarning(t *testing.T) error {
 	t.Chdir(t.TempDir())
 	w := startScript(t, idle)
-	w.log, w.input, w.Command = journal.NewLogger(io.Discard), &input{}, []string{"true"}
-	w.config.IsBatchJob = true
-	defer w.log.Flush()
+	w.plan.Command = []string{"true"}
+	w.plan.config.IsBatchJob = true
 	_, err := w.SignalAll(syscall.SIGTERM)
 	check(t, err)
 	must.Await(t, time.Minute, "the script has ended", func() bool { w.tree.Reap(); return w.tree.Empty })
 	w.forward(syscall.SIGUSR1)
-	defer w.removeHostfile()
 	return w.Start(&policy.Plan{Restarts: 1, Nodes: []int{0}})
 }

@@ -1,12 +1,10 @@
 package job
 
 import (
-	"io"
 	"syscall"
 	"testing"
 	"time"
 
-	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/tests/must"
 )
@@ -31,8 +29,8 @@ func TestWarnedRestartIsNotRequeuedBesideItsSuccessor(t *testing.T) {
 				"scontrol": `if [ "$1" = requeue ]; then : >requeued; kill $PPID; else echo ` + c.line + `; fi`,
 			})
 			w := startScript(t, `trap 'exit `+c.code+`' USR1; `+idle)
-			w.ctx, w.log, w.trial = t.Context(), journal.NewLogger(io.Discard), &trial{launchers: &launcherWatch{hasUnclear: c.code == "0"}}
-			w.config.Role, w.config.IsBatchJob, w.hasBatchHost, w.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
+			w.trial = &trial{launchers: &launcherWatch{hasUnclear: c.code == "0"}}
+			w.plan.config.Role, w.plan.config.IsBatchJob, w.plan.hasBatchHost, w.plan.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
 			if c.isWarned {
 				w.forward(syscall.SIGUSR1)
 			} else {
@@ -40,7 +38,7 @@ func TestWarnedRestartIsNotRequeuedBesideItsSuccessor(t *testing.T) {
 			}
 			must.Await(t, time.Minute, "the script has ended", func() bool { w.tree.Reap(); return w.tree.Exited })
 			w.finish(policy.ExitAsCommand)
-			if w.log.Flush(); exists("requeued") != c.requeues {
+			if exists("requeued") != c.requeues {
 				t.Errorf("the job was requeued: %t", !c.requeues)
 			}
 		})
@@ -55,12 +53,12 @@ func TestSignalDuringSearchForSuccessorPreventsRequeue(t *testing.T) {
 			if [ "$1" = requeue ]; then : >requeued; kill $PPID; else echo ssh login sbatch next.sh; fi`,
 	})
 	w := startScript(t, `trap 'exit 138' USR1; `+idle)
-	w.ctx, w.log, w.trial = t.Context(), journal.NewLogger(io.Discard), &trial{}
-	w.config.Role, w.config.IsBatchJob, w.hasBatchHost, w.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
+	w.trial = &trial{}
+	w.plan.config.Role, w.plan.config.IsBatchJob, w.plan.hasBatchHost, w.plan.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
 	w.forward(syscall.SIGUSR1)
 	must.Await(t, time.Minute, "the script has ended", func() bool { w.tree.Reap(); return w.tree.Exited })
 	w.finish(policy.ExitAsCommand)
-	if w.log.Flush(); exists("requeued") {
+	if exists("requeued") {
 		t.Error("the job was requeued beside its successor")
 	}
 }

@@ -45,112 +45,27 @@ func (t *trial) stopWatching() {
 	}
 }
 
-// beginTrial starts to watch a plan if that is a restart under Slurm. It returns the command's environment.
-func (w *wrapper) beginTrial(p *policy.Plan, env []string) []string {
+// beginTrial starts to watch a start if that is a restart under Slurm. It returns a context that ends with the trial, or
+// false for any other start.
+func (w *wrapper) beginTrial(p *policy.Plan) (context.Context, bool) {
 	w.trial.stopWatching()
-	if p.Restarts == 0 || !w.config.Scheduled {
-		return env
+	if p.Restarts == 0 || !w.plan.config.Scheduled {
+		return nil, false
 	}
 	ctx, cancel := context.WithCancel(w.ctx)
-	t := &trial{cancel: cancel}
-	w.trial = t
-	fail := func(why string) { w.loop.Post(ctx, func(*policy.Input) { t.failure = why }) }
-	if w.config.Role == policy.Launcher && w.hasBatchHost {
-		go w.watchSteps(ctx, func() []int { return w.askForStepOwners(ctx) }, fail)
-	}
-	if w.speaksForJob(p) {
+	w.trial = &trial{cancel: cancel}
+	if w.plan.speaksForJob(p) {
 		w.requests.Go(func() { w.requeueAtTimeLimit(ctx) })
 	}
-	if !w.tracesRestart(w.hasBatchHost) {
-		return env
-	}
-	t.launchers = newLauncherWatch()
-	t.launchers.isRestart = true
-	t.launchers.mustOverlap = w.startsAfterShrink(p) && w.isBlocked(ctx, p)
-	if t.launchers.mustOverlap {
-		return append(env, overlapPlaceholder)
-	}
-	return env
-}
-
-// tracesRestart reports whether a restart runs a script, or another command that may hide the failure of a launcher.
-func (s *setup) tracesRestart(isBatchJob bool) bool {
-	return s.line == nil && s.ownsJob() && (isBatchJob || s.Script)
-}
-
-// isBlocked reports whether an old step may hold resources on the nodes of a plan while it waits for a lost node. It
-// asks again after a failed request, because the doubt would cost a script with parallel steps its restart.
-func (s *setup) isBlocked(ctx context.Context, p *policy.Plan) bool {
-	const retryTime, pause = 5 * time.Second, time.Second
-	steps, err := s.slurm.Steps(ctx)
-	for end := time.Now().Add(retryTime); err != nil && time.Now().Before(end) && interruptible.Sleep(ctx, pause); {
-		steps, err = s.slurm.Steps(ctx)
-	}
-	nodes := slices.Sorted(slices.Values(s.slurmNamesOf(p.Nodes)))
-	isKept := func(node string) bool { _, found := slices.BinarySearch(nodes, node); return found }
-	return err != nil || slices.ContainsFunc(steps, func(s slurm.StepStatus) bool {
-		return !s.IsGuard && !s.IsPending && slices.ContainsFunc(s.Nodes, isKept) &&
-			slices.ContainsFunc(s.Nodes, func(node string) bool { return !isKept(node) })
-	})
-}
-
-// watchSteps reports a command that cannot start its steps. That is the case if two checks in a row find the same
-// owners and no running step. Slurm does not list every step that waits, and a script can get stuck at any of its
-// steps, so the watch ends early only for a launcher's line.
-func (s *setup) watchSteps(ctx context.Context, stepOwners func() []int, fail func(why string)) {
-	isRunning := func(step slurm.StepStatus) bool { return step.IsOwn && !step.IsGuard && !step.IsPending }
-	for waiting := []int(nil); interruptible.Sleep(ctx, stepCheckTime); {
-		owners := stepOwners()
-		if len(owners) == 0 {
-			waiting = nil
-			continue
-		}
-		switch steps, err := s.slurm.Steps(ctx); {
-		case err != nil:
-		case slices.ContainsFunc(steps, isRunning):
-			if waiting = nil; s.line != nil {
-				return
-			}
-		case slices.Equal(owners, waiting):
-			fail("Slurm has started none of its steps for " + stepCheckTime.String())
-			return
-		default:
-			waiting = owners
-		}
-	}
-}
-
-// stepOwners returns, in ascending order, the IDs of the command's processes that should have a step. They are each
-// srun, and each other launcher without a child, because an mpirun that has lost its srun waits forever.
-func (w *wrapper) stepOwners() []int {
-	pids, _ := w.tree.SignalAll() // A later check makes up for a failure.
-	pids = slices.DeleteFunc(pids, func(pid int) bool {
-		p := proctree.Process(pid)
-		isChildless := isLauncher(p) && !p.HasChild()
-		return !isChildless && !strings.HasPrefix(filepath.Base(p.Title()), "srun")
-	})
-	slices.Sort(pids)
-	return pids
-}
-
-// askForStepOwners calls stepOwners in the loop's goroutine. It returns nil if ctx is done first.
-func (w *wrapper) askForStepOwners(ctx context.Context) []int {
-	answer := make(chan []int, 1)
-	w.loop.Post(ctx, func(*policy.Input) { answer <- w.stepOwners() })
-	select {
-	case owners := <-answer:
-		return owners
-	case <-ctx.Done():
-		return nil
-	}
+	return ctx, true
 }
 
 // requeueAtTimeLimit requeues a restarted job before Slurm ends it. After a requeue, the plain job would have had all
 // its nodes and its full time.
-func (s *setup) requeueAtTimeLimit(ctx context.Context) {
-	if s.slurm.AwaitTimeLimit(ctx) {
-		if outcome, err := s.slurm.Requeue(ctx, false); outcome != "" && err == nil {
-			s.log.Printf("requeued the job, because its restart has used up its time limit")
+func (w *wrapper) requeueAtTimeLimit(ctx context.Context) {
+	if w.plan.slurm.AwaitTimeLimit(ctx) {
+		if outcome, err := w.plan.slurm.Requeue(ctx, false); outcome != "" && err == nil {
+			w.log.Printf("requeued the job, because its restart has used up its time limit")
 		}
 	}
 }
@@ -167,4 +82,91 @@ func (w *wrapper) endFailedRestart() bool {
 	}
 	w.log.Printf("the restarted command has failed")
 	return w.requeue() || w.tree.Status == 0 // The script's 0 must not pass for a success.
+}
+
+// extendTrial adds the checks that only a launcher can make: of the command's steps, and of the launchers in a script. It
+// returns the command's environment.
+func (r *launcherRunner) extendTrial(ctx context.Context, p *policy.Plan, env []string) []string {
+	t := r.trial
+	fail := func(why string) { r.loop.Post(ctx, func(*policy.Input) { t.failure = why }) }
+	if r.plan.hasBatchHost {
+		go r.watchSteps(ctx, func() []int { return r.askForStepOwners(ctx) }, fail)
+	}
+	if !r.plan.tracesRestart(r.plan.hasBatchHost) {
+		return env
+	}
+	t.launchers = newLauncherWatch()
+	t.launchers.isRestart = true
+	t.launchers.mustOverlap = r.plan.startsAfterShrink(p) && r.isBlocked(ctx, p)
+	if t.launchers.mustOverlap {
+		return append(env, overlapPlaceholder)
+	}
+	return env
+}
+
+// isBlocked reports whether an old step may hold resources on the nodes of a start while it waits for a lost node. It
+// asks again after a failed request, because the doubt would cost a script with parallel steps its restart.
+func (r *launcherRunner) isBlocked(ctx context.Context, p *policy.Plan) bool {
+	const retryTime, pause = 5 * time.Second, time.Second
+	steps, err := r.plan.slurm.Steps(ctx)
+	for end := time.Now().Add(retryTime); err != nil && time.Now().Before(end) && interruptible.Sleep(ctx, pause); {
+		steps, err = r.plan.slurm.Steps(ctx)
+	}
+	nodes := slices.Sorted(slices.Values(r.plan.slurmNamesOf(p.Nodes)))
+	isKept := func(node string) bool { _, found := slices.BinarySearch(nodes, node); return found }
+	return err != nil || slices.ContainsFunc(steps, func(s slurm.StepStatus) bool {
+		return !s.IsGuard && !s.IsPending && slices.ContainsFunc(s.Nodes, isKept) &&
+			slices.ContainsFunc(s.Nodes, func(node string) bool { return !isKept(node) })
+	})
+}
+
+// watchSteps reports a command that cannot start its steps. That is the case if two checks in a row find the same
+// owners and no running step. Slurm does not list every step that waits, and a script can get stuck at any of its
+// steps, so the watch ends early only for a launcher's line.
+func (r *launcherRunner) watchSteps(ctx context.Context, stepOwners func() []int, fail func(why string)) {
+	isRunning := func(step slurm.StepStatus) bool { return step.IsOwn && !step.IsGuard && !step.IsPending }
+	for waiting := []int(nil); interruptible.Sleep(ctx, stepCheckTime); {
+		owners := stepOwners()
+		if len(owners) == 0 {
+			waiting = nil
+			continue
+		}
+		switch steps, err := r.plan.slurm.Steps(ctx); {
+		case err != nil:
+		case slices.ContainsFunc(steps, isRunning):
+			if waiting = nil; r.plan.line != nil {
+				return
+			}
+		case slices.Equal(owners, waiting):
+			fail("Slurm has started none of its steps for " + stepCheckTime.String())
+			return
+		default:
+			waiting = owners
+		}
+	}
+}
+
+// stepOwners returns, in ascending order, the IDs of the command's processes that should have a step. They are each
+// srun, and each other launcher without a child, because an mpirun that has lost its srun waits forever.
+func (r *launcherRunner) stepOwners() []int {
+	pids, _ := r.tree.SignalAll() // A later check makes up for a failure.
+	pids = slices.DeleteFunc(pids, func(pid int) bool {
+		p := proctree.Process(pid)
+		isChildless := isLauncher(p) && !p.HasChild()
+		return !isChildless && !strings.HasPrefix(filepath.Base(p.Title()), "srun")
+	})
+	slices.Sort(pids)
+	return pids
+}
+
+// askForStepOwners calls stepOwners in the loop's goroutine. It returns nil if ctx is done first.
+func (r *launcherRunner) askForStepOwners(ctx context.Context) []int {
+	answer := make(chan []int, 1)
+	r.loop.Post(ctx, func(*policy.Input) { answer <- r.stepOwners() })
+	select {
+	case owners := <-answer:
+		return owners
+	case <-ctx.Done():
+		return nil
+	}
 }

@@ -1,7 +1,6 @@
 package job
 
 import (
-	"io"
 	"os"
 	"testing"
 	"testing/synctest"
@@ -10,7 +9,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"rollcall/cmd/internal/host/proctree"
-	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/policy"
 	"rollcall/tests/must"
 )
@@ -36,10 +34,11 @@ func TestFailedRequestForOldStepsIsRepeated(t *testing.T) {
 				"scontrol": `echo >>requests; [ $(wc -l <requests) -gt ` + c.failures + ` ] || { echo 'Socket timed out' >&2; exit 1; }
 					echo 'StepId=7.1 State=RUNNING NodeList=` + c.oldNodes + ` Nodes=1 Name=app SrunHost:Pid=n1:1'`,
 			})
-			s := scriptSetup(t)
-			s.slurmNames = map[int]string{0: "n1", 1: "n2"}
+			plan := scriptPlan(t)
+			plan.slurmNames = map[int]string{0: "n1", 1: "n2"}
+			r := testLauncher(t, plan)
 			var isBlocked bool
-			synctest.Test(t, func(t *testing.T) { isBlocked = s.isBlocked(t.Context(), &policy.Plan{Restarts: 1, Nodes: []int{0}}) })
+			synctest.Test(t, func(t *testing.T) { isBlocked = r.isBlocked(t.Context(), &policy.Plan{Restarts: 1, Nodes: []int{0}}) })
 			requests, err := os.ReadFile("requests")
 			check(t, err)
 			if diff := cmp.Diff(c.want, outcome{isBlocked, len(requests)}); diff != "" {
@@ -66,10 +65,9 @@ func TestUnclearRestartFailsIfItCannotBeRequeued(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			fakeCommands(t, map[string]string{"squeue": "echo " + c.status, "scontrol": "echo srun app"})
 			w, l := startScript(t, ": >ready"), newLauncherWatch()
-			w.ctx, w.log, w.trial = t.Context(), journal.NewLogger(io.Discard), &trial{launchers: l}
-			defer w.log.Flush()
-			w.config.Role, w.slurmNames = policy.Launcher, map[int]string{0: "n1"}
-			l.isRestart, l.running[1] = true, &launcherRun{argv: []string{"srun", "app"}, hasStep: true}
+			w.trial = &trial{launchers: l}
+			w.plan.config.Role, w.plan.slurmNames = policy.Launcher, map[int]string{0: "n1"}
+			l.isRestart, l.running[1] = true, &tracedLauncher{argv: []string{"srun", "app"}, hasStep: true}
 			if !c.isRunning {
 				l.End(1, 0, proctree.NoSender)
 			}

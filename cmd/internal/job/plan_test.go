@@ -16,8 +16,15 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// prepareWith runs the preparation on a node without a daemon. The environment is a list of NAME=VALUE words.
-func prepareWith(t *testing.T, o Options, environment string) (*setup, error) {
+// discardLog returns a logger whose messages the test ignores.
+func discardLog(t *testing.T) *journal.Logger {
+	log := journal.NewLogger(io.Discard)
+	t.Cleanup(log.Flush)
+	return log
+}
+
+// planWith plans a job on a node without a daemon. The environment is a list of NAME=VALUE words.
+func planWith(t *testing.T, o Options, environment string) (jobPlan, error) {
 	o.Socket = filepath.Join(t.TempDir(), "none.sock")
 	o.Getenv = func(name string) string {
 		for word := range strings.FieldsSeq(environment) {
@@ -27,21 +34,38 @@ func prepareWith(t *testing.T, o Options, environment string) (*setup, error) {
 		}
 		return ""
 	}
-	log := journal.NewLogger(io.Discard)
-	defer log.Flush()
-	s, err := newSetup(o, log)
+	in, err := readInvocation(o)
 	if err != nil {
-		return nil, err
+		return jobPlan{}, err
 	}
-	return s, s.prepare(t.Context())
+	plan, _, err := prepare(t.Context(), in, nil, discardLog(t))
+	return plan, err
+}
+
+// watchedPlan returns the plan of a launcher whose daemon knows the given nodes, and runs on the first of them.
+func watchedPlan(t *testing.T, o Options, nodes ...string) jobPlan {
+	o.Nodes = nodes
+	r, err := readRequest(invocation{Options: o})
+	check(t, err)
+	plan, err := planJob(t.Context(), r, membershipOf(nodes...), discardLog(t))
+	check(t, err)
+	return plan
+}
+
+// membershipOf describes a cluster to the first of its nodes.
+func membershipOf(nodes ...string) membership {
+	m := membership{daemonFacts: daemonFacts{isWatched: true}, self: nodes[0], members: cluster.Names{}}
+	for _, node := range nodes {
+		m.members[node] = node
+	}
+	return m
 }
 
 func TestRoleAndNodesFollowTheEnvironment(t *testing.T) {
 	t.Chdir(t.TempDir())
 	check(t, os.WriteFile("pbs", []byte("p1\np1\np2\n"), 0o600))
-	outer := &setup{Options: Options{Getenv: func(string) string { return "7" }}, cluster: &cluster.Cluster{}}
-	outer.hosts, _ = hostfile.FromNames([]string{"n9", "n2", "n3"})
-	outer.config.Nodes = []policy.Node{{Name: "n9"}, {Name: "n2"}, {Name: "n3"}}
+	inJob7 := func(name string) string { return map[string]string{"SLURM_JOB_ID": "7"}[name] }
+	outer := watchedPlan(t, Options{Command: []string{"true"}, Getenv: inJob7}, "n9", "n2", "n3")
 	nested := " ROLLCALL_JOB=" + outer.newHandoff(&policy.Plan{Nodes: []int{0, 2}}).Encode()
 	const slurm = "SLURM_JOB_NODELIST=n[1-3] SLURMD_NODENAME=n2 "
 	const step = slurm + "SLURM_JOB_ID=7 SLURM_STEP_ID=0 SLURM_STEP_NUM_TASKS=2 SLURM_STEP_NODELIST=n[2-3]"
@@ -63,7 +87,7 @@ func TestRoleAndNodesFollowTheEnvironment(t *testing.T) {
 		{"no nodes", "", 0, "use --nodes"},
 		{"damaged handoff", "ROLLCALL_JOB=x", 0, "ROLLCALL_JOB is invalid"},
 	} {
-		s, err := prepareWith(t, Options{Restarts: 1, Command: []string{"true"}}, c.environment)
+		plan, err := planWith(t, Options{Restarts: 1, Command: []string{"true"}}, c.environment)
 		if err != nil {
 			if !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s: %v, want %q", c.name, err, c.want)
@@ -71,11 +95,11 @@ func TestRoleAndNodesFollowTheEnvironment(t *testing.T) {
 			continue
 		}
 		var nodes []string
-		for _, n := range s.config.Nodes {
+		for _, n := range plan.config.Nodes {
 			nodes = append(nodes, n.Name)
 		}
-		if strings.Join(nodes, ",") != c.want || s.config.Role != c.role {
-			t.Errorf("%s: got role %d on %v, want role %d on %s", c.name, s.config.Role, nodes, c.role, c.want)
+		if strings.Join(nodes, ",") != c.want || plan.config.Role != c.role {
+			t.Errorf("%s: got role %d on %v, want role %d on %s", c.name, plan.config.Role, nodes, c.role, c.want)
 		}
 	}
 }
@@ -90,9 +114,9 @@ func TestNamedNodesKeepTheirSlurmTasks(t *testing.T) {
 		if c.nodes != "" {
 			o.Nodes = strings.Fields(c.nodes)
 		}
-		s, err := prepareWith(t, o, job)
+		plan, err := planWith(t, o, job)
 		check(t, err)
-		if got := strings.Join(s.commandFor(&policy.Plan{Restarts: 1, Nodes: []int{0, 1}}, ""), " "); !strings.Contains(got, c.want) {
+		if got := strings.Join(plan.commandFor(&policy.Plan{Restarts: 1, Nodes: []int{0, 1}}, ""), " "); !strings.Contains(got, c.want) {
 			t.Errorf("%s on %q: got %s, want %s", c.line, c.nodes, got, c.want)
 		}
 	}
@@ -116,9 +140,9 @@ func TestStepOnNodesOfSlurmsChoiceIsNotRestarted(t *testing.T) {
 		{"srun -x n4 -N3 ./app", 0, true},
 		{"srun -N3 ./app", 3, true},
 	} {
-		s, err := prepareWith(t, Options{Restarts: 1, MaxNodes: c.maxNodes, Command: strings.Fields(c.line)}, job)
-		if check(t, err); (s.config.Restarts == 1) != c.restarts || !c.restarts && len(s.config.Nodes) != 4 {
-			t.Errorf("%s: got %d restarts on %v: %v", c.line, s.config.Restarts, s.config.Nodes, s.unclear)
+		plan, err := planWith(t, Options{Restarts: 1, MaxNodes: c.maxNodes, Command: strings.Fields(c.line)}, job)
+		if check(t, err); (plan.config.Restarts == 1) != c.restarts || !c.restarts && len(plan.config.Nodes) != 4 {
+			t.Errorf("%s: got %d restarts on %v: %v", c.line, plan.config.Restarts, plan.config.Nodes, plan.unclear)
 		}
 	}
 }
@@ -127,11 +151,10 @@ func TestStepOnNodesOfSlurmsChoiceIsNotRestarted(t *testing.T) {
 func TestWrapperIsInChargeOnlyOfWholeAllocation(t *testing.T) {
 	const job = "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2] SLURMD_NODENAME=n1"
 	for line, want := range map[string]bool{"srun ./app": true, "srun -w n2 ./app": false} {
-		s, err := prepareWith(t, Options{Restarts: 1, Command: strings.Fields(line)}, job)
+		plan, err := planWith(t, Options{Restarts: 1, Command: strings.Fields(line)}, job)
 		check(t, err)
-		s.cluster, s.config.Nodes = &cluster.Cluster{Self: "n1"}, nil
-		s.config.Scheduled = true
-		if s.matchNodes(cluster.Names{"n1": "n1", "n2": "n2"}, s.slurm.Nodes()); s.usesAllNodes() != want || s.ownsJob() != want {
+		plan = withRole(matchNodes(plan.request, membershipOf("n1", "n2"), discardLog(t)), policy.Launcher)
+		if plan.usesAllNodes() != want || plan.ownsJob() != want {
 			t.Errorf("%s: got %t", line, !want)
 		}
 	}
@@ -142,12 +165,19 @@ func TestOnlyUnusableDefaultDirectoryLetsJobRun(t *testing.T) {
 	t.Chdir("/proc")
 	const task = "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2] SLURMD_NODENAME=n1 SLURM_STEP_ID=0 SLURM_STEP_NUM_TASKS=2"
 	for _, dir := range []string{"", "given"} {
-		s, err := prepareWith(t, Options{Restarts: 1, Dir: dir, Command: []string{"true"}}, task)
+		plan, err := planWith(t, Options{Restarts: 1, Dir: dir, Command: []string{"true"}}, task)
 		check(t, err)
-		s.log = journal.NewLogger(io.Discard)
-		defer s.log.Flush()
-		if err := s.joinPeers(); (err == nil) != (dir == "") || err == nil && (s.config.Role != policy.Rank || s.config.Restarts > 0) {
-			t.Errorf("--job-dir %q: got the role %d, %v", dir, s.config.Role, err)
+		r, err := newRunner(plan, connections{}, discardLog(t))
+		if dir != "" {
+			if err == nil {
+				t.Errorf("--job-dir %q: got a %T", dir, r)
+			}
+			continue
+		}
+		check(t, err)
+		defer r.close()
+		if rank, isRank := r.(*rankRunner); !isRank || rank.plan.config.Role != policy.Rank || rank.plan.config.Restarts > 0 {
+			t.Errorf("without --job-dir: got %+v, want a rank that does not restart", r)
 		}
 	}
 }
@@ -163,10 +193,10 @@ func TestDryRunShowsTheRestartOrTheObstacle(t *testing.T) {
 		"./script":                     "./script restarts unchanged",
 	} {
 		var out strings.Builder
-		s, err := prepareWith(t, Options{Restarts: 1, MinNodes: 1, Command: strings.Fields(line), Stdout: &out}, job)
+		plan, err := planWith(t, Options{Restarts: 1, MinNodes: 1, Command: strings.Fields(line), Stdout: &out}, job)
 		check(t, err)
-		s.cluster = &cluster.Cluster{}
-		if err := s.describe(t.Context()); err != nil {
+		plan.isWatched = true
+		if err := printPlan(t.Context(), plan, discardLog(t)); err != nil {
 			out.WriteString(err.Error())
 		}
 		if !strings.Contains(out.String(), want) {
@@ -194,10 +224,10 @@ func TestJobKeepsItsSizeWithoutMinNodes(t *testing.T) {
 		{Options{MaxNodes: 3, MinNodes: 3}, "srun ./app", unequal, "--nodes=3 --ntasks=5"},
 	} {
 		c.options.Restarts, c.options.Command = 1, strings.Fields(c.line)
-		s, err := prepareWith(t, c.options, job+c.tasks)
+		plan, err := planWith(t, c.options, job+c.tasks)
 		check(t, err)
-		s.cluster = &cluster.Cluster{}
-		if got := s.describeRestart(); !strings.Contains(got, c.want) {
+		plan.isWatched = true
+		if got := describeRestart(plan); !strings.Contains(got, c.want) {
 			t.Errorf("%s with %s: got %q, want %q", c.line, c.tasks, got, c.want)
 		}
 	}
@@ -210,19 +240,21 @@ func TestOwnListOfNodesLeavesTheLineAlone(t *testing.T) {
 	check(t, os.WriteFile("slots", []byte("n1 slots=8\nn2 slots=8\n"), 0o600))
 	for file, want := range map[string]string{"nodes": "slots", "slots": "generated"} {
 		o := Options{Restarts: 1, Launcher: true, Hostfile: file, Command: []string{"mpirun", "--hostfile", "slots", "./app"}}
-		s, err := prepareWith(t, o, "")
+		plan, err := planWith(t, o, "")
 		check(t, err)
-		if got := s.commandFor(new(s.config.FirstPlan()), "generated"); got[2] != want || s.config.Restarts != 1 {
-			t.Errorf("--hostfile %s: got %q with %d restarts", file, got, s.config.Restarts)
+		if got := plan.commandFor(new(plan.config.FirstPlan()), "generated"); got[2] != want || plan.config.Restarts != 1 {
+			t.Errorf("--hostfile %s: got %q with %d restarts", file, got, plan.config.Restarts)
 		}
 	}
 }
 
 func TestRestartHidesLostNodeFromSlurm(t *testing.T) {
-	s, err := prepareWith(t, Options{Command: []string{"srun", "./app"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-4]")
+	fakeCommands(t, map[string]string{"squeue": "exit 1"})
+	plan, err := planWith(t, Options{Command: []string{"srun", "./app"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-4]")
 	check(t, err)
-	s.config.Scheduled = true
-	env := s.environment(&policy.Plan{Restarts: 1, Nodes: []int{0, 1, 3}}, "")
+	plan.config.Scheduled = true
+	_, env, err := testLauncher(t, plan).prepare(t.Context(), &policy.Plan{Restarts: 1, Nodes: []int{0, 1, 3}})
+	check(t, err)
 	if !slices.Contains(env, "SLURM_JOB_NODELIST=n[1-2,4]") || !slices.Contains(env, "SLURM_OVERLAP=1") {
 		t.Errorf("got %q", env[len(env)-8:])
 	}
@@ -246,10 +278,10 @@ func TestWrapperBelowJobInPlaceIgnoresItOnlyWithNodes(t *testing.T) {
 		"mpirun -n 4 ./app":                    policy.Rank,
 		"mpirun --host n1,n2 ./app":            policy.Launcher,
 	} {
-		if s, err := prepareWith(t, Options{Command: strings.Fields(command)}, environment); err != nil {
+		if plan, err := planWith(t, Options{Command: strings.Fields(command)}, environment); err != nil {
 			t.Errorf("%s: %v", command, err)
-		} else if s.config.Role != want {
-			t.Errorf("%s: got the role %v, want %v", command, s.config.Role, want)
+		} else if plan.config.Role != want {
+			t.Errorf("%s: got the role %v, want %v", command, plan.config.Role, want)
 		}
 	}
 }

@@ -3,14 +3,12 @@ package job
 import (
 	"context"
 	"errors"
-	"io"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 
-	"rollcall/cmd/internal/job/cluster"
 	"rollcall/cmd/internal/job/journal"
 	"rollcall/cmd/internal/job/policy"
 )
@@ -31,14 +29,12 @@ func TestLauncherWaitsForSlurmBeforeRequeue(t *testing.T) {
 		"squeue":   `if [ -e cut ]; then rm cut; echo no answer >&2; exit 1; fi; echo 'RUNNING 1 1 0 n1 n[1-2]'`,
 		"scontrol": `if [ "$1" = requeue ]; then : > requeued; kill $PPID; fi`,
 	})
-	s, err := prepareWith(t, Options{Command: []string{"srun", "./app"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2]")
+	plan, err := planWith(t, Options{Command: []string{"srun", "./app"}}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-2]")
 	check(t, err)
-	s.config.Role, s.config.Scheduled, s.slurmNames = policy.Launcher, true, map[int]string{0: "n1", 1: "n2"}
-	s.log = journal.NewLogger(io.Discard)
-	defer s.log.Flush()
-	s.findRemovedNodes(t.Context())
+	plan.config.Role, plan.config.Scheduled, plan.slurmNames = policy.Launcher, true, map[int]string{0: "n1", 1: "n2"}
+	r := testLauncher(t, excludeRemovedNodes(t.Context(), plan, discardLog(t)))
 	check(t, os.WriteFile("cut", nil, 0o600))
-	s.requeue()
+	r.requeue()
 	if _, err := os.Stat("requeued"); err != nil {
 		t.Error("the job was not requeued")
 	}
@@ -50,11 +46,12 @@ func TestNodeStaysReleasedWhenItGoesDown(t *testing.T) {
 		"squeue":   `echo 'RUNNING 1 1 0 n1 n1'`,
 		"scontrol": `[ -e asked ] && state=DOWN; : >asked; echo "NodeName=n2 State=${state:-IDLE}"; echo NodeName=n3 State=DOWN`,
 	})
-	s := scriptSetup(t)
-	s.config.Role, s.slurmNames = policy.Launcher, map[int]string{0: "n1", 1: "n2", 2: "n3"}
+	plan := scriptPlan(t)
+	plan.config.Role, plan.slurmNames = policy.Launcher, map[int]string{0: "n1", 1: "n2", 2: "n3"}
+	r := testLauncher(t, plan)
 	for range 2 {
-		if a := s.readAllocation(t.Context()); !slices.Equal(a.Removed, []int{2}) || !slices.Equal(s.released.list(), []int{1}) {
-			t.Errorf("got the removed nodes %v and the released nodes %v", a.Removed, s.released.list())
+		if a := r.readAllocation(t.Context()); !slices.Equal(a.Removed, []int{2}) || !slices.Equal(r.released.list(), []int{1}) {
+			t.Errorf("got the removed nodes %v and the released nodes %v", a.Removed, r.released.list())
 		}
 	}
 }
@@ -71,12 +68,12 @@ func TestGuardsTakeAStepThatDisturbsNoOther(t *testing.T) {
 		{"24.11.5", "#SBATCH --no-kill", false, overlappingStep},
 	} {
 		fakeCommands(t, map[string]string{"srun": "echo slurm " + c.version, "scontrol": "echo '" + c.script + "'"})
-		s := scriptSetup(t)
-		s.Script, s.Restarts, s.cluster, s.log = c.isWhole, 1, &cluster.Cluster{}, journal.NewLogger(io.Discard)
-		s.config.Scheduled, s.slurmNames = true, map[int]string{0: "n1", 1: "n2"}
-		s.chooseGuardStep(t.Context())
-		if s.log.Flush(); s.guardStep != c.want || (s.obstacle(t.Context(), false) != "") != (c.want == omittedStep) {
-			t.Errorf("%+v: got the step %d and the obstacle %q", c, s.guardStep, s.obstacle(t.Context(), false))
+		plan := scriptPlan(t)
+		plan.Script, plan.Restarts, plan.isWatched = c.isWhole, 1, true
+		plan.config.Scheduled, plan.slurmNames = true, map[int]string{0: "n1", 1: "n2"}
+		plan.guardStep = chooseGuardStep(t.Context(), plan, discardLog(t))
+		if plan.guardStep != c.want || (plan.obstacle(t.Context(), false, "") != "") != (c.want == omittedStep) {
+			t.Errorf("%+v: got the step %d and the obstacle %q", c, plan.guardStep, plan.obstacle(t.Context(), false, ""))
 		}
 	}
 }
@@ -90,13 +87,14 @@ func TestNoGuardsRunWhereSwaitMayWaitForThem(t *testing.T) {
 	}{
 		{"bash farm", "SLURM_STEPMGR=n1", omittedStep}, {"bash farm", "", overlappingStep}, {"srun app", "SLURM_STEPMGR=n1", overlappingStep},
 	} {
-		s, err := prepareWith(t, Options{Command: strings.Fields(c.command)}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-3] "+c.variable)
+		plan, err := planWith(t, Options{Command: strings.Fields(c.command)}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-3] "+c.variable)
 		check(t, err)
 		messages := new(strings.Builder)
-		s.config.Scheduled, s.cluster, s.log = true, &cluster.Cluster{}, journal.NewLogger(messages)
-		s.chooseGuardStep(t.Context())
-		if s.log.Flush(); s.guardStep != c.want || strings.Contains(messages.String(), "swait") != (c.want == omittedStep) {
-			t.Errorf("%+v: got the step %d and the messages %q", c, s.guardStep, messages)
+		plan.config.Scheduled, plan.isWatched = true, true
+		log := journal.NewLogger(messages)
+		plan.guardStep = chooseGuardStep(t.Context(), plan, log)
+		if log.Flush(); plan.guardStep != c.want || strings.Contains(messages.String(), "swait") != (c.want == omittedStep) {
+			t.Errorf("%+v: got the step %d and the messages %q", c, plan.guardStep, messages)
 		}
 	}
 }
@@ -108,12 +106,13 @@ func TestOverlappingGuardsWarnOfPlacement(t *testing.T) {
 		inPlace, want bool
 	}{{"22.05.8", false, true}, {"24.11.5", false, false}, {"24.11.5", true, true}} {
 		fakeCommands(t, map[string]string{"srun": "echo slurm " + c.version, "scontrol": "echo python farm.py"})
-		s, messages := scriptSetup(t), new(strings.Builder)
-		s.Script, s.config.Scheduled, s.cluster, s.log = true, true, &cluster.Cluster{}, journal.NewLogger(messages)
-		s.InPlace, s.Getenv = c.inPlace, func(name string) string { return map[string]string{"SLURM_NTASKS": "3"}[name] }
-		s.chooseGuardStep(t.Context())
-		if s.log.Flush(); strings.Contains(messages.String(), "--nodelist") != c.want || s.guardStep == omittedStep {
-			t.Errorf("%+v: got the step %d and the messages %q", c, s.guardStep, messages)
+		plan, messages := scriptPlan(t), new(strings.Builder)
+		plan.Script, plan.config.Scheduled, plan.isWatched = true, true, true
+		plan.InPlace, plan.Getenv = c.inPlace, func(name string) string { return map[string]string{"SLURM_NTASKS": "3"}[name] }
+		log := journal.NewLogger(messages)
+		plan.guardStep = chooseGuardStep(t.Context(), plan, log)
+		if log.Flush(); strings.Contains(messages.String(), "--nodelist") != c.want || plan.guardStep == omittedStep {
+			t.Errorf("%+v: got the step %d and the messages %q", c, plan.guardStep, messages)
 		}
 	}
 }
@@ -125,13 +124,14 @@ func TestGuardsWarnOfPlacementWithoutScript(t *testing.T) {
 		for command, mayMove := range map[string]bool{
 			"bash farm": true, "srun -N1 -n1 app": true, "srun app": false, "srun --nodelist=n[1-2] -N2 app": false, "mpiexec app": false,
 		} {
-			s, err := prepareWith(t, Options{Command: strings.Fields(command)}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-3]")
+			plan, err := planWith(t, Options{Command: strings.Fields(command)}, "SLURM_JOB_ID=7 SLURM_JOB_NODELIST=n[1-3]")
 			check(t, err)
 			messages := new(strings.Builder)
-			s.config.Scheduled, s.cluster, s.log = true, &cluster.Cluster{}, journal.NewLogger(messages)
-			s.chooseGuardStep(t.Context())
-			if s.log.Flush(); strings.Contains(messages.String(), "pile up") != mayMove || s.guardStep != overlappingStep {
-				t.Errorf("%s with Slurm %s: got the step %d and the messages %q", command, version, s.guardStep, messages)
+			plan.config.Scheduled, plan.isWatched = true, true
+			log := journal.NewLogger(messages)
+			plan.guardStep = chooseGuardStep(t.Context(), plan, log)
+			if log.Flush(); strings.Contains(messages.String(), "pile up") != mayMove || plan.guardStep != overlappingStep {
+				t.Errorf("%s with Slurm %s: got the step %d and the messages %q", command, version, plan.guardStep, messages)
 			}
 		}
 	}
@@ -142,13 +142,13 @@ func TestOnlyRefusalToShrinkBlamesSlurmConf(t *testing.T) {
 		"squeue":   `echo 'RUNNING 1 1 0 n1 n[1-2]'`,
 		"scontrol": `if [ "$1" = update ]; then echo refused >&2; exit 1; fi`,
 	})
-	s := scriptSetup(t)
-	s.log, s.slurmNames, s.config.Candidates = journal.NewLogger(io.Discard), map[int]string{0: "n1", 1: "n2"}, 2
-	defer s.log.Flush()
+	plan := scriptPlan(t)
+	plan.slurmNames, plan.config.Candidates = map[int]string{0: "n1", 1: "n2"}, 2
+	r := testLauncher(t, plan)
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for ctx, blames := range map[context.Context]bool{t.Context(): true, canceled: false} {
-		err := s.shrinkAfterSteps(ctx, &policy.Plan{Restarts: 1, Nodes: []int{0}})
+		err := r.shrinkAfterSteps(ctx, &policy.Plan{Restarts: 1, Nodes: []int{0}})
 		if !errors.Is(err, errCannotShrink) || strings.Contains(err.Error(), "slurm.conf") != blames {
 			t.Errorf("with the context's error %v: got %v", ctx.Err(), err)
 		}
@@ -160,7 +160,7 @@ func TestSrunWithoutStepFailsRestart(t *testing.T) {
 	fakeCommands(t, map[string]string{
 		"scontrol": `[ ! -e runs ] || echo "StepId=7.1 State=RUNNING NodeList=n1 Nodes=1 Name=app SrunHost:Pid=n1:$PPID"`,
 	})
-	s := scriptSetup(t)
+	r := testLauncher(t, scriptPlan(t))
 	for name, c := range map[string]struct {
 		checks           [][]int
 		hasStep, isStuck bool
@@ -176,7 +176,7 @@ func TestSrunWithoutStepFailsRestart(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			hasFailed := false
-			s.watchSteps(ctx, func() (owners []int) {
+			r.watchSteps(ctx, func() (owners []int) {
 				if len(c.checks) == 0 {
 					cancel()
 					return nil
