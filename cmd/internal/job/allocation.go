@@ -67,10 +67,12 @@ func (j jobPlan) findRemoved(ctx context.Context, status *slurm.Status, released
 			missing = append(missing, i)
 		}
 	}
-	if slices.Sort(missing); status.WasRequeued || j.config.Role != policy.Launcher {
+	slices.Sort(missing)
+	if status.WasRequeued || j.config.Role != policy.Launcher {
 		return missing
 	}
-	if missing = released.exclude(missing); len(missing) > 0 {
+	missing = released.exclude(missing)
+	if len(missing) > 0 {
 		working := slices.Sorted(slices.Values(slurm.Working(ctx, j.slurmNamesOf(missing))))
 		isDown := func(i int) bool { _, found := slices.BinarySearch(working, j.slurmNames[i]); return !found }
 		released.add(slices.DeleteFunc(slices.Clone(missing), isDown))

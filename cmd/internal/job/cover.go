@@ -102,7 +102,8 @@ func (r *launcherRunner) awaitGuardSteps() {
 func (r *launcherRunner) coverRunningStep(p *policy.Plan) {
 	defer r.announce(r.ctx)
 	for began := time.Now(); !r.tree.HasForked() && time.Since(began) < firstStepTimeout; time.Sleep(5 * time.Millisecond) {
-		if r.tree.Reap(); r.tree.Exited {
+		r.tree.Reap()
+		if r.tree.Exited {
 			return
 		}
 	}

@@ -169,7 +169,8 @@ func chooseCarriers(ctx context.Context, r request, o *private.Options) (err err
 	if known, _ := r.slurm.Hosts(ctx, o.Peers[:1]); known[o.Peers[0]] != nil { // A name in Slurm need not resolve.
 		o.Peers = slices.Concat(known[o.Peers[0]][1:], o.Peers)
 	}
-	if o.Carriers, err = stepCarriers(ctx, r, hosts); self < 0 {
+	o.Carriers, err = stepCarriers(ctx, r, hosts)
+	if self < 0 {
 		o.Carriers = append(o.Carriers, local)
 	}
 	return err

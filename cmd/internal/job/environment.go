@@ -26,7 +26,8 @@ func (j jobPlan) newHandoff(p *policy.Plan) *handoff.Handoff {
 	var nodes, unwatched []string
 	for _, i := range indexes {
 		n := j.config.Nodes[i]
-		if nodes = append(nodes, n.Name); !n.Watched {
+		nodes = append(nodes, n.Name)
+		if !n.Watched {
 			unwatched = append(unwatched, n.Name)
 		}
 	}

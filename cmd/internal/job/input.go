@@ -54,7 +54,8 @@ func newInput(source int) *input {
 // open ends the input of the previous start, and returns the descriptor for the next one. The descriptor stays valid
 // until the next call of open or close.
 func (in *input) open() (uintptr, error) {
-	switch in.close(); {
+	in.close()
+	switch {
 	case in.isLost.Load():
 		return 0, errInputLost
 	case in.isFile:
@@ -108,7 +109,8 @@ func (in *input) feed(f *feeder) {
 	defer unix.Close(f.command[1])
 	for rest := in.recorded; len(rest) > 0; {
 		chunk := rest[:min(len(rest), chunkBytes)]
-		if rest = rest[len(chunk):]; f.offer(chunk) < len(chunk) {
+		rest = rest[len(chunk):]
+		if f.offer(chunk) < len(chunk) {
 			return
 		}
 	}
@@ -121,7 +123,8 @@ func (in *input) feed(f *feeder) {
 			return
 		}
 		taken := f.offer(buffer[:n])
-		if in.consume(buffer[:taken]); taken < n {
+		in.consume(buffer[:taken])
+		if taken < n {
 			return
 		}
 	}

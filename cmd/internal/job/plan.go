@@ -126,7 +126,8 @@ func matchNodes(r request, m membership, log *journal.Logger) jobPlan {
 		positions[m.self] = len(c.Nodes)
 		c.Nodes = append(c.Nodes, policy.Node{Name: m.self, Watched: true})
 	}
-	if c.Self = positions[m.self]; j.Grace != nil {
+	c.Self = positions[m.self]
+	if j.Grace != nil {
 		c.Grace = *j.Grace
 	}
 	slurmNodes := j.slurmNodes()

@@ -63,7 +63,8 @@ func (w *wrapper) requeue() bool {
 		}
 		w.recordRequeue(ctx, status)
 		var outcome string
-		if outcome, err = w.plan.slurm.Requeue(ctx, isScriptLost || sequel == slurm.Ignores); outcome != "" && (err == nil || ctx.Err() != nil) {
+		outcome, err = w.plan.slurm.Requeue(ctx, isScriptLost || sequel == slurm.Ignores)
+		if outcome != "" && (err == nil || ctx.Err() != nil) {
 			w.log.Printf("%s the job", outcome)
 			interruptible.Sleep(ctx, jobEndTimeout) // The script must not continue as if the command had finished.
 		}

@@ -78,7 +78,8 @@ func (w *sessionWatch) refresh() {
 // makes up for a failure, except for the last one before the job's connections end.
 func (w *sessionWatch) check(examinesAll bool) {
 	if err := proctree.Checked(func() { w.examine(examinesAll) }); err != nil {
-		if clear(w.firstSeen); examinesAll && w.isShared {
+		clear(w.firstSeen)
+		if examinesAll && w.isShared {
 			w.doubt.raise("its ssh sessions are not known: " + err.Error())
 		}
 	}
@@ -89,11 +90,13 @@ func (w *sessionWatch) examine(examinesAll bool) {
 	firstSeen := make(map[proctree.Process]time.Time, len(all))
 	var examined []proctree.Process
 	for _, p := range all {
-		if firstSeen[p] = cmp.Or(w.firstSeen[p], time.Now()); examinesAll || time.Since(firstSeen[p]) < connectTime {
+		firstSeen[p] = cmp.Or(w.firstSeen[p], time.Now())
+		if examinesAll || time.Since(firstSeen[p]) < connectTime {
 			examined = append(examined, p)
 		}
 	}
-	if w.firstSeen = firstSeen; !w.isShared && slices.ContainsFunc(examined, w.isOtherWork) {
+	w.firstSeen = firstSeen
+	if !w.isShared && slices.ContainsFunc(examined, w.isOtherWork) {
 		w.isShared, examined = true, all
 	}
 	if w.isShared {

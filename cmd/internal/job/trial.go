@@ -134,7 +134,8 @@ func (r *launcherRunner) watchSteps(ctx context.Context, stepOwners func() []int
 		switch steps, err := r.plan.slurm.Steps(ctx); {
 		case err != nil:
 		case slices.ContainsFunc(steps, isRunning):
-			if waiting = nil; r.plan.line != nil {
+			waiting = nil
+			if r.plan.line != nil {
 				return
 			}
 		case slices.Equal(owners, waiting):

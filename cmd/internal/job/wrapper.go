@@ -126,7 +126,8 @@ func (w *wrapper) reap() {
 	if w.tree == nil {
 		return
 	}
-	if w.tree.Reap(); w.tree.Exited {
+	w.tree.Reap()
+	if w.tree.Exited {
 		w.takeGroupBack()
 	}
 }
@@ -136,7 +137,8 @@ func (w *wrapper) Observe(in *policy.Input) {
 	in.Degraded = w.findings.Degraded
 	in.IsInputLost = w.input.isLost.Load()
 	in.Released = w.released.list()
-	if in.Canceled = w.canceled != 0; w.tree != nil {
+	in.Canceled = w.canceled != 0
+	if w.tree != nil {
 		w.watchScript()
 		if w.tree.Exited { // Slurm would end the launchers that the command has left behind.
 			w.trial.noteExit()
@@ -270,7 +272,8 @@ func (w *wrapper) writeHostfile(p *policy.Plan) (path string, err error) {
 		w.hostfile, _ = w.private.CreateHostfile() // TMPDIR may still work.
 	}
 	if w.hostfile == nil {
-		if w.hostfile, err = os.CreateTemp("", "rollcall-hostfile-"); err != nil {
+		w.hostfile, err = os.CreateTemp("", "rollcall-hostfile-")
+		if err != nil {
 			return "", err
 		}
 	}

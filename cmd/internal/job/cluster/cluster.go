@@ -76,7 +76,8 @@ func Attach(ctx context.Context, socket string) (*Cluster, error) {
 		return nil, err
 	}
 	c.reader = reader
-	if c.Self, err = reader.Node(); err != nil { // Not every daemon publishes its name in the mapped view.
+	c.Self, err = reader.Node()
+	if err != nil { // Not every daemon publishes its name in the mapped view.
 		return c, c.readStatus(ctx)
 	}
 	return c, nil
@@ -126,7 +127,8 @@ func Open(ctx context.Context, socket string) (*Cluster, error) {
 			c.members.Add(m.Name)
 		}
 	}
-	if _, c.Port, err = net.SplitHostPort(c.Address(ctx, c.Self)); err != nil {
+	_, c.Port, err = net.SplitHostPort(c.Address(ctx, c.Self))
+	if err != nil {
 		return nil, fmt.Errorf("read the daemon's RPC port: %w", err)
 	}
 	return c, nil
@@ -221,7 +223,8 @@ func (c *Cluster) readPrivateDirectory(socket string) (err error) {
 	if !private.IsSocket(socket) {
 		return nil
 	}
-	if c.Private, err = private.Read(socket); err != nil {
+	c.Private, err = private.Read(socket)
+	if err != nil {
 		return fmt.Errorf("%w: %w", publish.ErrUnreachable, err)
 	}
 	c.findPrivate = c.Private.Finder()

@@ -111,7 +111,8 @@ func (w *FindingsWatch) Poll(ctx context.Context, c *Cluster, post func(update f
 
 // update stores an answer of the daemon. The answer nil clears nothing, but it causes no restart either.
 func (w *FindingsWatch) update(answer *jobFindings) {
-	if w.Degraded = nil; answer == nil {
+	w.Degraded = nil
+	if answer == nil {
 		return
 	}
 	w.last = *answer

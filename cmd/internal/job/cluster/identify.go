@@ -39,7 +39,8 @@ func (c *Cluster) Identify(ctx context.Context, hosts []string, job *slurm.Job) 
 		if _, isDone := found[host]; isDone {
 			continue
 		}
-		if found[host] = c.findByName(host); found[host] == "" {
+		found[host] = c.findByName(host)
+		if found[host] == "" {
 			unknown = append(unknown, host)
 		}
 	}

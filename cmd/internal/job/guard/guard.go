@@ -90,7 +90,8 @@ type Options struct {
 // Run runs the guard of the job that the environment describes, until the job has ended.
 func Run(mode string, o Options) (err error) {
 	g := &guard{ranks: &proctree.Marked{}, firstTag: 1<<62 + rand.Uint64N(1<<61)}
-	if g.job, err = handoff.Read(o.Getenv); err != nil || g.job == nil || len(g.job.Addresses) == 0 {
+	g.job, err = handoff.Read(o.Getenv)
+	if err != nil || g.job == nil || len(g.job.Addresses) == 0 {
 		return cmp.Or(err, errors.New("only rollcall run can start a guard"))
 	}
 	if mode == detachMode {
@@ -98,7 +99,8 @@ func Run(mode string, o Options) (err error) {
 	}
 	signals := proctree.Signals() // The signals that Slurm sends to all steps are for the ranks, and must not end the guard.
 	if mode == StepMode {
-		if g.slurm, err = slurm.FromEnvironment(o.Getenv); g.slurm == nil {
+		g.slurm, err = slurm.FromEnvironment(o.Getenv)
+		if g.slurm == nil {
 			return cmp.Or(err, errors.New("the guard is not in a Slurm job"))
 		}
 		g.scriptParent = g.job.ScriptParents[o.Getenv("SLURMD_NODENAME")]

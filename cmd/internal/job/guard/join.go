@@ -74,7 +74,8 @@ func (a *Admission) HasEndedRank() bool {
 func dial(h *handoff.Handoff, socket string) (conn *net.UnixConn, err error) {
 	address := entranceAddress(h)
 	for began := time.Now(); time.Since(began) < contactTimeout; time.Sleep(10 * time.Millisecond) {
-		if conn, err = net.DialUnix("unix", nil, address); err == nil && isOwnUser(conn) {
+		conn, err = net.DialUnix("unix", nil, address)
+		if err == nil && isOwnUser(conn) {
 			return conn, nil
 		} else if err == nil {
 			unixconn.Release(conn)

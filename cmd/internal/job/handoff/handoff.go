@@ -117,7 +117,8 @@ func decode(text string) (*Handoff, error) {
 	if err := json.Unmarshal(data, &h); err != nil {
 		return nil, err
 	}
-	if h.HostList, err = hostlist.Expand(h.Hosts); err != nil {
+	h.HostList, err = hostlist.Expand(h.Hosts)
+	if err != nil {
 		return nil, err
 	}
 	if len(h.HostList) == 0 || h.Grace < 0 || h.Grace > view.MaxGracePeriod {

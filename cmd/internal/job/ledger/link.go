@@ -100,7 +100,8 @@ func (l *Link) reconnect(ctx context.Context) (snapshot *policy.Ledger, err erro
 		}
 		c := &connection{Conn: conn, address: address, answers: make(chan *policy.Ledger, 1)}
 		go l.receive(ctx, c)
-		if snapshot, err = l.ask(c); err != nil && l.current == nil {
+		snapshot, err = l.ask(c)
+		if err != nil && l.current == nil {
 			l.unanswered = append(l.unanswered, c)
 			continue
 		} else if err != nil {

@@ -152,7 +152,8 @@ func (v *Server) accept(ctx context.Context, listener net.Listener) {
 func (v *Server) addStranger(conn net.Conn) {
 	v.mutex.Lock()
 	defer v.mutex.Unlock()
-	if v.strangers = append(v.strangers, conn); len(v.strangers) > v.strangersMax {
+	v.strangers = append(v.strangers, conn)
+	if len(v.strangers) > v.strangersMax {
 		v.strangers[0].Close()
 		v.strangers = v.strangers[1:]
 	}
@@ -171,7 +172,8 @@ func (v *Server) serve(s *session) {
 	_ = s.conn.SetReadDeadline(time.Now().Add(greetingTimeout))
 	r, ok := v.read(lines)
 	v.removeStranger(s.conn)
-	if s.proof, s.addresses = prove(v.Secret, r.Guard, policy.Launcher), r.Addresses; !ok || !v.open(s, r.Guard) {
+	s.proof, s.addresses = prove(v.Secret, r.Guard, policy.Launcher), r.Addresses
+	if !ok || !v.open(s, r.Guard) {
 		return
 	}
 	_ = s.conn.SetReadDeadline(time.Time{})
@@ -219,7 +221,8 @@ func (v *Server) close(s *session, guard string, hasExited bool) {
 	defer v.mutex.Unlock()
 	delete(v.sessions, s)
 	close(s.changed)
-	if v.connections[guard]--; v.connections[guard] == 0 && hasExited {
+	v.connections[guard]--
+	if v.connections[guard] == 0 && hasExited {
 		delete(v.connections, guard)
 		v.registry.Drop(guard, v.observe())
 		if !v.published.Ended && len(v.GuardExits) < cap(v.GuardExits) { // The mutex excludes other senders.
@@ -235,7 +238,8 @@ func (v *Server) notify(s *session) {
 		summary := v.published
 		v.mutex.Unlock()
 		summary.Unasked = true
-		if v.write(s, summary); summary.Ended {
+		v.write(s, summary)
+		if summary.Ended {
 			return
 		}
 	}

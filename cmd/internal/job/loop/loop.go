@@ -85,15 +85,18 @@ func (l *Loop) Run(ctx context.Context, config policy.Config) (policy.Exit, erro
 	machine := policy.New(config, l.Now())
 	for in := (policy.Input{}); ; {
 		l.Work.Observe(&in)
-		if in.Now = l.Now(); l.cluster != nil {
+		in.Now = l.Now()
+		if l.cluster != nil {
 			in.View = l.cluster.Observe(in.Now)
 		}
 		out := machine.Step(in)
 		l.Journal.Record(out.Events)
-		if l.signal(&out); out.Exit != policy.Continue {
+		l.signal(&out)
+		if out.Exit != policy.Continue {
 			return out.Exit, nil
 		}
-		if l.request(ctx, in.Now, &out); out.Start != nil {
+		l.request(ctx, in.Now, &out)
+		if out.Start != nil {
 			if err := l.Work.Start(out.Start); err != nil {
 				return policy.Continue, err
 			}
@@ -101,7 +104,8 @@ func (l *Loop) Run(ctx context.Context, config policy.Config) (policy.Exit, erro
 		}
 		l.Work.React(&out)
 		var err error
-		if in, err = l.await(ctx, out.Wake); err != nil {
+		in, err = l.await(ctx, out.Wake)
+		if err != nil {
 			return policy.Continue, err
 		}
 	}
@@ -127,7 +131,8 @@ const signalRetryTime = 20 * time.Millisecond
 func (l *Loop) signal(out *policy.Output) {
 	var err error
 	resumes, now, nextPause := out.Resume || l.isResumeDue, l.Now(), l.nextPause
-	switch l.isResumeDue, l.nextPause = false, 0; {
+	l.isResumeDue, l.nextPause = false, 0
+	switch {
 	case out.Kill:
 		_, err = l.Work.SignalAll(syscall.SIGKILL)
 	case out.Terminate:
@@ -144,7 +149,8 @@ func (l *Loop) signal(out *policy.Output) {
 		l.isResumeDue = err != nil
 	}
 	if err != nil {
-		if out.Wake = min(out.Wake, l.Now()+signalRetryTime); !l.hasWarned {
+		out.Wake = min(out.Wake, l.Now()+signalRetryTime)
+		if !l.hasWarned {
 			l.log.Printf("warning: %v; trying again", err)
 		}
 		l.hasWarned = true
