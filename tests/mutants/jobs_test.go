@@ -103,12 +103,12 @@ var jobMutants = []mutant{
 	},
 	{
 		name:    "a script may end its only launcher",
-		patches: []patch{{jobWrapper + "launchers.go", "case wasEnded && run.isDispensable():", "case wasEnded:"}},
+		patches: []patch{{jobWrapper + "outcome.go", "case wasEnded && r.isDispensable():", "case wasEnded:"}},
 		check:   jobWrapperTest + "TestKilledLauncherOfRestartIsNoSuccess", breaks: "in doubt",
 	},
 	{
 		name:    "a launcher that returns 0 after the script's signal has succeeded",
-		patches: []patch{{jobWrapper + "launchers.go", "status == 0 && !wasCutShort:", "status == 0 && (true || !wasCutShort):"}},
+		patches: []patch{{jobWrapper + "outcome.go", "status == 0 && !r.wasCutShort(sender)", "status == 0"}},
 		check:   jobWrapperTest + "TestRestartIsJudgedByItsLaunchers", breaks: "CODE_AFTER_TERM=0 timeout",
 	},
 	{

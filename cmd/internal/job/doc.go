@@ -32,7 +32,7 @@
 // release.go finds the nodes that the job has given back itself.
 //
 // scriptline.go puts a whole batch script under a wrapper, and script.go watches and ends it. launchers.go judges a
-// script by its launchers, and reach.go finds the nodes that those may have used.
+// script by its launchers, outcome.go judges one of them, and reach.go finds the nodes that it may have used.
 //
 // # Packages
 //

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -48,27 +47,6 @@ type launcherWatch struct {
 	// hasUnclear is true once a launcher has failed after a warning of the time limit, which may have been its answer, or
 	// once the script has exited before a launcher that it needs.
 	hasUnclear bool
-}
-
-// tracedLauncher is a launcher that has not ended.
-type tracedLauncher struct {
-	line    string
-	argv    []string
-	hasStep bool // hasStep is false for a remote shell.
-	// isCompanion is true if another launcher has succeeded while this one ran, as is usual for a monitor or a server.
-	isCompanion bool
-	// isOverdue is true if the launcher runs below a timeout(1) whose time is over.
-	isOverdue bool
-	// mayBeCanceled is true if the script has run scancel since the launcher began.
-	mayBeCanceled bool
-	// isWarned is true if the job has got a warning of its time limit since the launcher began.
-	isWarned bool
-}
-
-// isDispensable reports whether the script may end the launcher, or leave it running, and still have all its results.
-// Any other launcher may have been cut short at a deadline that it missed only because the job has fewer nodes.
-func (r *tracedLauncher) isDispensable() bool {
-	return launch.IsMonitor(r.argv) || (r.isCompanion && !r.isOverdue)
 }
 
 func newLauncherWatch() *launcherWatch {
@@ -151,10 +129,8 @@ func (l *launcherWatch) overlap(p proctree.Process, run *tracedLauncher) proctre
 	return proctree.Await
 }
 
-// End holds a launcher that has failed in a restart. A launcher has not failed if the script has ended it and can do
-// without it. Its exit code alone does not show who ended it, because Slurm also kills a step whose rank has failed.
+// End records the outcome of a launcher, and holds one that has failed in a restart.
 func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, sender proctree.Sender) (mustHold bool) {
-	const signalBase = 128
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	run := l.running[p]
@@ -162,37 +138,36 @@ func (l *launcherWatch) End(p proctree.Process, status unix.WaitStatus, sender p
 	if run == nil {
 		return false
 	}
-	wasStepKilled := slices.Contains([]syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}, syscall.Signal(status.ExitStatus()-signalBase))
-	wasCanceled := run.mayBeCanceled && wasStepKilled
-	wasEnded := sender != proctree.NoSender || status.Signal() == syscall.SIGKILL || wasCanceled
-	isPassedOn := sender == proctree.InsideNotifier && run.isWarned // A trap has relayed the owner's signal.
-	// The code 0 does not show that a launcher has finished, because MPICH's mpiexec also returns it after a signal.
-	wasCutShort := (sender.IsInside() && !isPassedOn || run.isOverdue) && !run.isDispensable()
-	hasFailed := false
-	switch {
-	case status == 0 && !wasCutShort:
+	switch run.outcome(status, sender, l.isRestart) {
+	case succeeded:
 		l.hasEnded = true
-		if !wasEnded {
-			l.noteSuccess(run)
-		}
-		return false
-	case wasEnded && run.isDispensable():
-		return false
-	case sender == proctree.OutsideSender: // The job's owner has asked for the end, as with scancel --full.
+		l.noteSuccess(run)
+	case succeededOnRequest:
 		l.hasEnded = true
-	case run.isWarned && l.isRestart: // The script must get the chance to submit its successor.
+	case dismissed:
+	case endedByOwner:
+		l.hasEnded = true
+		l.noteUnfinished(run, status, false)
+	case failedAfterWarning:
 		l.hasUnclear = true
-	case wasEnded && !run.isOverdue && !l.isRestart: // That is no proof of a failure, so the job can wait for its node.
-	default:
-		hasFailed = true
+		l.noteUnfinished(run, status, false)
+	case interrupted:
+		l.noteUnfinished(run, status, false)
+	case failed:
+		l.noteUnfinished(run, status, true)
+		if l.isRestart {
+			l.fail(fmt.Sprintf("the script's command %s did not succeed", run.line))
+			return true
+		}
 	}
+	return false
+}
+
+// noteUnfinished records the hosts of a launcher that has ended without its result.
+func (l *launcherWatch) noteUnfinished(run *tracedLauncher, status unix.WaitStatus, hasFailed bool) {
 	for _, d := range destinationsOf(run.argv, status) {
 		l.unfinished[d] = l.unfinished[d] || hasFailed
 	}
-	if hasFailed && l.isRestart {
-		l.fail(fmt.Sprintf("the script's command %s did not succeed", run.line))
-	}
-	return hasFailed && l.isRestart
 }
 
 // noteSuccess makes the running launchers companions of one that has succeeded. A monitor does that for no launcher,

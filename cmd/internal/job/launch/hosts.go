@@ -28,8 +28,10 @@ func IsMonitor(argv []string) bool {
 	if err != nil || slices.Contains(program, ":") {
 		return false
 	}
-	// With -e, pidstat runs a command.
-	return isSystemProgram(program[0], monitors) || isSystemProgram(program[0], []string{"pidstat"}) && !slices.Contains(program, "-e")
+	if isSystemProgram(program[0], []string{"pidstat"}) {
+		return !slices.Contains(program, "-e") // That option runs a command, so pidstat is not in monitors.
+	}
+	return isSystemProgram(program[0], monitors)
 }
 
 // NamedHosts returns the hosts on which a command of srun or ssh starts its program, or nil if they are not known. The
