@@ -90,7 +90,8 @@ func lacksMembers(ctx context.Context, r request, c *cluster.Cluster) bool {
 	return slices.ContainsFunc(r.hosts.Hosts, func(host string) bool { return members[host] == "" })
 }
 
-// preferPrivateCluster starts a private cluster. If that fails, it returns the site's cluster, which watches some nodes.
+// preferPrivateCluster starts a private cluster. If that fails, it returns the site's cluster, which watches some
+// nodes.
 func preferPrivateCluster(ctx context.Context, r request, site *cluster.Cluster, log *journal.Logger) connections {
 	own, err := startPrivateCluster(ctx, r)
 	if err == nil {
@@ -114,8 +115,8 @@ func privateParents(getenv func(string) string) (parents []string) {
 	return parents
 }
 
-// startPrivateCluster starts the job's own daemons, and connects to the local one. If only the connection fails, it stops
-// the daemons again, and returns them with the error.
+// startPrivateCluster starts the job's own daemons, and connects to the local one. If only the connection fails, it
+// stops the daemons again, and returns them with the error.
 func startPrivateCluster(ctx context.Context, r request) (connections, error) {
 	ctx, cancel := context.WithTimeout(ctx, private.StartTimeout)
 	defer cancel()

@@ -7,8 +7,8 @@
 //
 //  1. invocation.go reads the Options and the environment.
 //  2. request.go recognizes the launcher's line, and finds the job's nodes.
-//  3. daemons.go connects to the site's daemon, or starts a private cluster. plan.go then makes the jobPlan, which holds
-//     the nodes, the limits and the wrapper's role. inner.go does that for a wrapper below another one.
+//  3. daemons.go connects to the site's daemon, or starts a private cluster. plan.go then makes the jobPlan, which
+//     holds the nodes, the limits and the wrapper's role. inner.go does that for a wrapper below another one.
 //  4. describe.go prints the plan for --dry-run. Otherwise runner.go chooses the runner for the role: a launcherRunner,
 //     a peerRunner or a rankRunner. Each has a file runner_ROLE.go, and wrapper.go holds what they share.
 //

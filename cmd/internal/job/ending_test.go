@@ -39,7 +39,8 @@ func TestLaunchersOutlastTheirRanks(t *testing.T) {
 	must.Await(t, time.Minute, "both launchers have their signals", func() bool { return exists("srun.signaled") && exists("mpirun.signaled") })
 }
 
-// TestRemainsOfCommandDoNotDelayRestart leaves a process behind that ignores SIGTERM, as the guard of a local rank does.
+// TestRemainsOfCommandDoNotDelayRestart leaves a process behind that ignores SIGTERM, as the guard of a local rank
+// does.
 func TestRemainsOfCommandDoNotDelayRestart(t *testing.T) {
 	t.Chdir(t.TempDir())
 	w := startScript(t, `(trap '' TERM; `+idle+`) & wait`)

@@ -92,8 +92,8 @@ func planGuardedRank(in invocation) jobPlan {
 	return j
 }
 
-// planUnguardedRank plans an inner wrapper that has no guard, and therefore watches the outer wrapper's nodes itself. The
-// cluster is nil if it cannot do that either.
+// planUnguardedRank plans an inner wrapper that has no guard, and therefore watches the outer wrapper's nodes itself.
+// The cluster is nil if it cannot do that either.
 func planUnguardedRank(ctx context.Context, in invocation, log *journal.Logger) (jobPlan, *cluster.Cluster, error) {
 	j := planNested(in)
 	c, err := cluster.Attach(ctx, in.Socket)

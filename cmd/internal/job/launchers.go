@@ -181,8 +181,8 @@ func (l *launcherWatch) noteSuccess(run *tracedLauncher) {
 	}
 }
 
-// noteExit records that the script has exited. A launcher that still runs may be one that the script has just cut short.
-// It accepts a nil receiver.
+// noteExit records that the script has exited. A launcher that still runs may be one that the script has just cut
+// short. It accepts a nil receiver.
 func (l *launcherWatch) noteExit() {
 	if l == nil {
 		return

@@ -113,8 +113,8 @@ func (r *launcherRunner) prepare(ctx context.Context, p *policy.Plan) (command, 
 	return command, env, nil
 }
 
-// overlapsOldSteps reports whether the command's steps must not wait for those that a loss has left behind. A script may
-// run steps side by side, so launcherWatch decides that for each of its launchers.
+// overlapsOldSteps reports whether the command's steps must not wait for those that a loss has left behind. A script
+// may run steps side by side, so launcherWatch decides that for each of its launchers.
 func (r *launcherRunner) overlapsOldSteps(p *policy.Plan) bool {
 	isAfterLoss := p.Restarts > 0 || len(r.released.exclude(r.plan.config.Removed)) > 0
 	return r.plan.slurm != nil && isAfterLoss && !r.plan.Script && !r.plan.startsAfterShrink(p)

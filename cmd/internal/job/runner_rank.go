@@ -10,7 +10,8 @@ import (
 	"rollcall/cmd/internal/job/policy"
 )
 
-// rankRunner is the wrapper around one rank. It has no ledger, so it only pauses and ends its command, and never restarts.
+// rankRunner is the wrapper around one rank. It has no ledger, so it only pauses and ends its command, and never
+// restarts.
 type rankRunner struct {
 	*wrapper
 	guard *guard.Admission // guard is nil unless the node's guard has admitted the rank.

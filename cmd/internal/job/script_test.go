@@ -111,7 +111,7 @@ func TestWarnedJobIsRequeuedUnlessItHasASuccessor(t *testing.T) {
 		})
 		w := startScript(t, idle)
 		w.canceled = syscall.SIGTERM
-		w.plan.config.Role, w.plan.config.IsBatchJob, w.plan.hasBatchHost, w.plan.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
+		w.plan.config.IsBatchJob, w.plan.hasBatchHost, w.plan.slurmNames = true, true, map[int]string{0: "n1"}
 		w.finish(policy.ExitLost)
 		if exists("requeued") != requeues {
 			t.Errorf("%s: the job was requeued: %t", line, !requeues)

@@ -30,7 +30,7 @@ func TestWarnedRestartIsNotRequeuedBesideItsSuccessor(t *testing.T) {
 			})
 			w := startScript(t, `trap 'exit `+c.code+`' USR1; `+idle)
 			w.trial = &trial{launchers: &launcherWatch{hasUnclear: c.code == "0"}}
-			w.plan.config.Role, w.plan.config.IsBatchJob, w.plan.hasBatchHost, w.plan.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
+			w.plan.config.IsBatchJob, w.plan.hasBatchHost, w.plan.slurmNames = true, true, map[int]string{0: "n1"}
 			if c.isWarned {
 				w.forward(syscall.SIGUSR1)
 			} else {
@@ -54,7 +54,7 @@ func TestSignalDuringSearchForSuccessorPreventsRequeue(t *testing.T) {
 	})
 	w := startScript(t, `trap 'exit 138' USR1; `+idle)
 	w.trial = &trial{}
-	w.plan.config.Role, w.plan.config.IsBatchJob, w.plan.hasBatchHost, w.plan.slurmNames = policy.Launcher, true, true, map[int]string{0: "n1"}
+	w.plan.config.IsBatchJob, w.plan.hasBatchHost, w.plan.slurmNames = true, true, map[int]string{0: "n1"}
 	w.forward(syscall.SIGUSR1)
 	must.Await(t, time.Minute, "the script has ended", func() bool { w.tree.Reap(); return w.tree.Exited })
 	w.finish(policy.ExitAsCommand)

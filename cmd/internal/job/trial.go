@@ -45,8 +45,8 @@ func (t *trial) stopWatching() {
 	}
 }
 
-// beginTrial starts to watch a start if that is a restart under Slurm. It returns a context that ends with the trial, or
-// false for any other start.
+// beginTrial watches a restart under Slurm. It returns a context that ends with the trial, or false for any other
+// start.
 func (w *wrapper) beginTrial(p *policy.Plan) (context.Context, bool) {
 	w.trial.stopWatching()
 	if p.Restarts == 0 || !w.plan.config.Scheduled {
@@ -84,8 +84,8 @@ func (w *wrapper) endFailedRestart() bool {
 	return w.requeue() || w.tree.Status == 0 // The script's 0 must not pass for a success.
 }
 
-// extendTrial adds the checks that only a launcher can make: of the command's steps, and of the launchers in a script. It
-// returns the command's environment.
+// extendTrial adds the checks that only a launcher can make: of the command's steps, and of the launchers in a script.
+// It returns the command's environment.
 func (r *launcherRunner) extendTrial(ctx context.Context, p *policy.Plan, env []string) []string {
 	t := r.trial
 	fail := func(why string) { r.loop.Post(ctx, func(*policy.Input) { t.failure = why }) }

@@ -18,8 +18,8 @@ import (
 	"rollcall/cmd/internal/job/private"
 )
 
-// wrapper is what the runners of all roles share: one command with its descendants, and the event loop that controls them.
-// Each runner completes and extends its methods to a loop.Workload.
+// wrapper is what the runners of all roles share: one command with its descendants, and the event loop that controls
+// them. Each runner completes and extends its methods to a loop.Workload.
 type wrapper struct {
 	plan     jobPlan
 	log      *journal.Logger
@@ -144,7 +144,8 @@ func (w *wrapper) Observe(in *policy.Input) {
 			w.trial.noteExit()
 			w.tree.Untrace()
 		}
-		in.Process = policy.Process{Exited: w.tree.Exited, Failed: w.tree.Status != 0, Empty: w.tree.Empty, IsUnaffected: w.plan.Script && !w.isAffected}
+		in.Process = policy.Process{Exited: w.tree.Exited, Failed: w.tree.Status != 0, Empty: w.tree.Empty}
+		in.Process.IsUnaffected = w.plan.Script && !w.isAffected
 		in.Process.HidesFailure = w.hidesFailure
 	}
 	if w.trial.hasFailed() && !in.Canceled {
@@ -222,8 +223,8 @@ func (w *wrapper) start(p *policy.Plan, prepare func(context.Context, *policy.Pl
 	return w.startCommand(command, env, stdin)
 }
 
-// prepareCommand writes the host file for a start, and returns the command and its environment. The handoff is nil if no
-// node is watched.
+// prepareCommand writes the host file for a start, and returns the command and its environment. The handoff is nil if
+// no node is watched.
 func (w *wrapper) prepareCommand(p *policy.Plan, h *handoff.Handoff) (command, env []string) {
 	w.countStart(p)
 	hostfilePath, err := w.writeHostfile(p)

@@ -2,8 +2,8 @@
 // inner wrapper calls Join to put its rank under that guard.
 //
 // A guard is not the parent of its ranks, so their signals and exit codes are those of a plain job. It finds them in
-// /proc, by a variable under Slurm, and otherwise by a tag (see proctree.SetTag). It searches during the grace period and
-// near the end of a permit, so that a pause takes little time.
+// /proc, by a variable under Slurm, and otherwise by a tag (see proctree.SetTag). It searches during the grace period
+// and near the end of a permit, so that a pause takes little time.
 package guard
 
 import (

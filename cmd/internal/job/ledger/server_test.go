@@ -65,8 +65,8 @@ func TestGuardStaysRegisteredWhileItReconnects(t *testing.T) {
 	}
 }
 
-// TestGuardStaysRegisteredIfItsFirstAnswerIsLate suspends the launcher by holding its mutex. A launcher without a mandate
-// ends the job if it believes that a guard has exited.
+// TestGuardStaysRegisteredIfItsFirstAnswerIsLate suspends the launcher by holding its mutex. A launcher without a
+// mandate ends the job if it believes that a guard has exited.
 func TestGuardStaysRegisteredIfItsFirstAnswerIsLate(t *testing.T) {
 	v, h := startServer(t.Context(), t)
 	l := NewLink(h, "b", func(*policy.Ledger) {})

@@ -1,5 +1,5 @@
-// Package loss offers the rule of `rollcall run` for a lost node to other programs. `rollcall wait` uses a Watch, and the
-// libraries for Go, C and Python start `rollcall report-loss`, which calls Report.
+// Package loss offers the rule of `rollcall run` for a lost node to other programs. `rollcall wait` uses a Watch, and
+// the libraries for Go, C and Python start `rollcall report-loss`, which calls Report.
 package loss
 
 import (
@@ -34,8 +34,8 @@ func (e unknownNodesError) Error() string {
 	return fmt.Sprintf("the cluster has never had a member named %.300s; rollcall view lists the names", hostlist.Fold(e))
 }
 
-// NewWatch waits until the daemon at the socket has a valid view, and finds the members that the nodes refer to. It fails
-// if a name belongs to none.
+// NewWatch waits until the daemon at the socket has a valid view, and finds the members that the nodes refer to. It
+// fails if a name belongs to none.
 func NewWatch(ctx context.Context, socket string, nodes []string) (*Watch, error) {
 	c, err := cluster.Open(ctx, socket)
 	for errors.Is(err, cluster.ErrNoValidView) {
