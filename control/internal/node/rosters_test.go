@@ -57,3 +57,19 @@ func TestLeaderReplacesObsoleteRoster(t *testing.T) {
 		}
 	}
 }
+
+// TestFounderHoldsRosterWithoutGeneration checks that a founder in a later generation accepts the roster that a node
+// without a register supplies, which names no generation. A roster that names an earlier generation is refused.
+func TestFounderHoldsRosterWithoutGeneration(t *testing.T) {
+	for generation, want := range []bool{0: true, 1: false, 2: true} {
+		n := afterRemovalOfE("b", 1)
+		n.Record.Instance, n.Record.Generation = n.Reg.Instance, 2
+		roster := n.Rosters[0].Roster.With(rules.Entry{Slot: 7, Peer: fixture.Peer("f", 1)})
+		n.HandleRoster(&protocol.Message{
+			Kind: protocol.MessageRoster, From: fixture.Peer("e", 1), Instance: n.Reg.Instance, Version: uint64(generation), Roster: roster,
+		})
+		if held := n.RosterWithHash(roster.Version()) != nil; held != want {
+			t.Errorf("generation %d: held is %v, want %v", generation, held, want)
+		}
+	}
+}
