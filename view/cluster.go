@@ -175,8 +175,7 @@ func (v *ClusterView) Hash() uint64 { return v.Top.Digest }
 func (v *ClusterView) Group(number uint16) *Group { return v.Top.Find(0, number) }
 
 // These constants define the shape of the tree. It has at most Levels levels, including level 0. Group g of one level
-// is a child of group g/PerBranch of the next level. The daemon uses only levels 0 and 1, and higher levels are
-// deprecated.
+// is a child of group g/PerBranch of the next level. A cluster uses only levels 0 and 1.
 const (
 	Levels    = 4
 	PerBranch = 248

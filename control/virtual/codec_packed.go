@@ -18,9 +18,6 @@ import (
 // unpackedMax is the size of the largest table that releases up to 0.6 accept. Only larger tables are packed.
 const unpackedMax = 256 << 10
 
-// IsPacked reports whether an encoded table has the format that releases up to 0.6 cannot read.
-func IsPacked(encoded []byte) bool { return len(encoded) > 0 && encoded[0] == formatPacked }
-
 // These are the fields of a packedVM.
 const (
 	packedMask = iota // Bit f-1 of the mask is set if field f is not zero.

@@ -23,7 +23,7 @@ func TestOnlyLargeTablesArePacked(t *testing.T) {
 	for count, isPacked := range map[int]bool{130_000: false, 132_000: true} {
 		table := tableWithEveryField(t, count)
 		encoded := table.Encode()
-		if parsed, err := Parse(encoded); err != nil || IsPacked(encoded) != isPacked || !reflect.DeepEqual(parsed, table) {
+		if parsed, err := Parse(encoded); err != nil || (encoded[0] == formatPacked) != isPacked || !reflect.DeepEqual(parsed, table) {
 			t.Errorf("a table of %d VMs has format %d, or is parsed differently: %v", count, encoded[0], err)
 		}
 		if _, err := Parse(encoded[:len(encoded)-1]); err == nil {

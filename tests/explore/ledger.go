@@ -203,7 +203,7 @@ func (l *ledger) decide(p *proposal, roster *rules.Roster) {
 		if s.Slot >= rules.FirstSeat || !p.New.Has(s.Slot) || s.Below.Term() != 0 {
 			continue
 		}
-		appointed := appointment{p.instance, p.group*rules.PerBranch + s.Slot, s.Below.Generation(), hostIndex(s.Name)}
+		appointed := appointment{p.instance, s.Slot, s.Below.Generation(), hostIndex(s.Name)}
 		for _, o := range l.appointed {
 			if o.instance == appointed.instance && o.group == appointed.group && o.generation == appointed.generation && o.host != appointed.host {
 				l.fail("generations", "generation %d of group %d is assigned to both n%d and n%d",

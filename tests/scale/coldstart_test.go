@@ -20,7 +20,7 @@ var (
 // requests at a limited rate.
 func TestColdStart(t *testing.T) {
 	must.Suite(t, "long")
-	shape, limit := Shape{1, *groups, 256}, 30*time.Second
+	shape, limit := Shape{*groups, 256}, 30*time.Second
 	if shape.Nodes() > 10_240 {
 		limit = time.Minute
 	}
@@ -56,7 +56,7 @@ func printVerbose(text string) {
 // TestFoundersBootLast boots 1,100 nodes before the founders. By the rules of release 0.3 the waiting nodes take
 // all connections of each founder, so the founders cannot reach each other.
 func TestFoundersBootLast(t *testing.T) {
-	o := Options{Shape: Shape{1, 5, 220}, Seed: *seed}
+	o := Options{Shape: Shape{5, 220}, Seed: *seed}
 	current := ColdStart{FoundersAfter: 5 * time.Second, FoundersApart: 5 * time.Second}
 	released := current
 	released.OldRelease = func(int) bool { return true }
@@ -86,7 +86,7 @@ func TestRejoinDespiteUnreachableNodes(t *testing.T) {
 // rejoinDespiteFirewall returns how long the healthy node stays out of the view, or -1 if that is more than 20 s.
 func rejoinDespiteFirewall(t *testing.T, released bool) time.Duration {
 	t.Helper()
-	w := New(Options{Shape: Shape{1, *groups, 256}, Seed: *seed})
+	w := New(Options{Shape: Shape{*groups, 256}, Seed: *seed})
 	healthy, unreachable := w.hosts[:3*256], w.hosts[3*256:]
 	for i := range w.hosts {
 		w.hosts[i].oldRelease = released

@@ -10,7 +10,7 @@ import (
 // stableWorld returns a running cluster with groups of the given size, with its meter at zero.
 func stableWorld(t *testing.T, perGroup int) *World {
 	t.Helper()
-	w := New(Options{Shape: Shape{1, *groups, perGroup}, Seed: *seed})
+	w := New(Options{Shape: Shape{*groups, perGroup}, Seed: *seed})
 	w.Start()
 	must.Do(t, w.failure)
 	w.meter.start()

@@ -86,8 +86,8 @@ func (t *Table) checkBounds(tt *testing.T) {
 			tt.Errorf("%d nodes, %s: %d healthy nodes were missing from a view", t.Nodes(), r.Fault, r.HealthyRemoved)
 		}
 	}
-	// The busiest node leads at every level, and exchanges two frames per round with each member of each level.
-	most := 2 * float64(t.PerGroup+t.Groups+t.Branches+8*int(t.Top())) * float64(time.Second) / float64(t.Interval)
+	// The busiest node leads at both levels, and exchanges two frames per round with each member of each level.
+	most := 2 * float64(t.PerGroup+t.Groups+9) * float64(time.Second) / float64(t.Interval)
 	if rest := float64(t.Idle.Largest.messages) / t.Idle.Window.Seconds(); rest > most {
 		tt.Errorf("%d nodes: the busiest idle node sends and receives %.0f messages per second, want at most %.0f", t.Nodes(), rest, most)
 	}
@@ -97,55 +97,42 @@ func (t *Table) checkBounds(tt *testing.T) {
 }
 
 // timeLimit returns the longest allowed time from a fault until the last node publishes the new view. It depends on the
-// levels and the timing options, but not on the number of nodes.
+// timing options, but not on the number of nodes.
 //
-// The fault must be detected one level above the highest level that lost a leader, or at the top. With the k of that
-// level, the limit allows 2k rounds: k for a member to be silent, and k more, because a removal may wait for half of k
-// while other members are in doubt, and because a leader that receives nothing keeps sending heartbeats for k rounds.
-// It adds one interval for the timing of the fault within a round and one for the vote. It also adds one interval per
-// level, because a change that arrives within an interval after a view waits for the next view.
+// The fault must be detected at level 1 if it affects a leader, and otherwise at level 0. With the k of that level, the
+// limit allows 2k rounds: k for a member to be silent, and k more, because a removal may wait for half of k while other
+// members are in doubt, and because a leader that receives nothing keeps sending heartbeats for k rounds. It adds one
+// interval for the timing of the fault within a round and one for the vote. It also adds one interval per level,
+// because a change that arrives within an interval after a view waits for the next view.
 func (t *Table) timeLimit(r *Result) time.Duration {
-	level := 0
-	for l, n := range r.Led[:t.Top()+1] {
-		if n > 0 {
-			level = min(l+1, int(t.Top()))
-		}
+	level := uint8(0)
+	if r.Led[0]+r.Led[1] > 0 {
+		level = 1
 	}
-	return time.Duration(2*rules.RoundsAt(uint8(level), rounds)+2+int(t.Top())+1) * t.Interval
+	return time.Duration(2*rules.RoundsAt(level, rounds)+4) * t.Interval
 }
 
 // small returns the faults whose outcome does not depend on chance in a small cluster.
 func small() []Fault { return Faults[:5] }
 
-// TestCostsDoNotGrowWithGroups checks that costs and delays stay the same with four times the groups, at two levels and
-// at three. It compares the worst of several runs.
+// TestCostsDoNotGrowWithGroups checks that costs and delays stay the same with four times the groups. It compares the
+// worst of several runs.
 func TestCostsDoNotGrowWithGroups(t *testing.T) {
 	must.Suite(t, "long")
-	few, many, three := Shape{1, 8, 25}, Shape{1, 32, 25}, Shape{4, 8, 25}
-	base := worst(t, Options{Shape: few})
-	for _, larger := range []Options{{Shape: many}, {Shape: three}} {
-		w, most := worst(t, larger), 1.25
-		if larger.Shape == three { // Nodes keep asking to join while the additional level forms.
-			most = 1.5
-		}
-		if w.steps > most*base.steps {
-			t.Errorf("steps per daemon during the start: %d nodes take %.1f, %d nodes take %.1f", few.Nodes(), base.steps, larger.Nodes(), w.steps)
-		}
-		if w.messages > 1.1*base.messages || w.bytes > 1.1*base.bytes {
-			t.Errorf("idle traffic per node and second: %d nodes send %.2f messages and %.0f bytes, %d nodes send %.2f and %.0f",
-				few.Nodes(), base.messages, base.bytes, larger.Nodes(), w.messages, w.bytes)
-		}
-		for i, took := range w.took {
-			// The heartbeats of different groups are not synchronized, so detection may vary by an interval. Each
-			// additional level may also delay a change by one view.
-			most := base.took[i] + 2*w.interval + time.Duration(larger.Top()-few.Top())*w.interval
-			if larger.Shape == three { // The fault may affect the leader of a branch, and k grows with every level.
-				most += 2 * w.interval * rounds
-			}
-			if took > most {
-				t.Errorf("%s: the view reached all nodes after %v with %d nodes, but after %v with %d nodes in %d levels",
-					small()[i].Name, base.took[i], few.Nodes(), took, larger.Nodes(), larger.Top()+1)
-			}
+	few, many := Shape{8, 25}, Shape{32, 25}
+	base, w := worst(t, Options{Shape: few}), worst(t, Options{Shape: many})
+	if w.steps > 1.25*base.steps {
+		t.Errorf("steps per daemon during the start: %d nodes take %.1f, %d nodes take %.1f", few.Nodes(), base.steps, many.Nodes(), w.steps)
+	}
+	if w.messages > 1.1*base.messages || w.bytes > 1.1*base.bytes {
+		t.Errorf("idle traffic per node and second: %d nodes send %.2f messages and %.0f bytes, %d nodes send %.2f and %.0f",
+			few.Nodes(), base.messages, base.bytes, many.Nodes(), w.messages, w.bytes)
+	}
+	for i, took := range w.took {
+		// The heartbeats of different groups are not synchronized, so detection may vary by an interval.
+		if took > base.took[i]+2*w.interval {
+			t.Errorf("%s: the view reached all nodes after %v with %d nodes, but after %v with %d nodes",
+				small()[i].Name, base.took[i], few.Nodes(), took, many.Nodes())
 		}
 	}
 }
@@ -188,7 +175,7 @@ func measure(t *testing.T, o Options, faults []Fault) *Table {
 // simulating them. Traffic may differ slightly, because a removal is reported both by a heartbeat reply and by a
 // message. If both arrive at the same instant, their order determines which node asks for details.
 func TestIdleModelMatchesSimulation(t *testing.T) {
-	for _, s := range []Shape{{1, 8, 16}, {3, 3, 8}} {
+	for _, s := range []Shape{{8, 16}, {9, 8}} {
 		model, err := Measure(Options{Shape: s, Seed: *seed}, Faults, func(string) {})
 		if err != nil {
 			t.Fatal(err)
@@ -226,7 +213,7 @@ const maxNodesWithVMs = 2000
 // TestVMsFailOverQuickly checks that the VMs of a crashed host, or of a whole rack, get new hosts about as fast as the
 // crash is detected.
 func TestVMsFailOverQuickly(t *testing.T) {
-	took, err := MeasureVMFailover(Options{Shape: Shape{1, 6, 10}, Seed: *seed, VMsPerHost: 8}, func(line string) { t.Log(line) })
+	took, err := MeasureVMFailover(Options{Shape: Shape{6, 10}, Seed: *seed, VMsPerHost: 8}, func(line string) { t.Log(line) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -253,7 +240,7 @@ func TestLossyLeadersRemoveNoHealthyNode(t *testing.T) {
 		}}
 	failedOnce := []uint64{39, 41, 42, 47, 50, 53, 54, 58, 59, 63, 111, 169, 219, 336, 442}
 	for _, seed := range append(failedOnce, 1, 2, 3) {
-		w := New(Options{Shape: Shape{1, 12, 12}, Seed: seed})
+		w := New(Options{Shape: Shape{12, 12}, Seed: seed})
 		w.Start()
 		r, _ := w.MeasureFault(&lossy)
 		switch {

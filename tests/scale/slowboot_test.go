@@ -37,7 +37,7 @@ func (w *World) hasConverged() bool { return w.watch.converged }
 // groups.
 func TestSlowBootSharesEpochs(t *testing.T) {
 	const period, mostEpochs = 150 * time.Second, 70
-	for _, shape := range []Shape{{1, 8, 125}, {1, 31, 32}} {
+	for _, shape := range []Shape{{8, 125}, {31, 32}} {
 		t.Run(fmt.Sprint(shape.Groups, " groups"), func(t *testing.T) {
 			w := New(Options{Shape: shape, Seed: *seed})
 			w.bootSlowly(period)
@@ -69,7 +69,7 @@ func TestSlowBootDelaysNoRemoval(t *testing.T) {
 	} {
 		for phase := time.Duration(0); phase < wavePause; phase += time.Second {
 			t.Run(fmt.Sprint(name, " ", phase), func(t *testing.T) {
-				w := New(Options{Shape: Shape{1, 8, 12}, Seed: *seed})
+				w := New(Options{Shape: Shape{8, 12}, Seed: *seed})
 				w.bootSlowly(period)
 				w.Run(period-2*wavePause+phase, nil)
 				var victims []*host
@@ -137,7 +137,7 @@ func TestStalledNodeReturnsWithinGracePeriod(t *testing.T) {
 
 // absence stalls a port until 2.5 s before the grace period ends, and returns how long its node is out of the view.
 func absence(t *testing.T, grace time.Duration, wave bool, meanwhile func(*World, *host)) time.Duration {
-	w := New(Options{Shape: Shape{1, 8, 12}, Seed: *seed})
+	w := New(Options{Shape: Shape{8, 12}, Seed: *seed})
 	w.Start()
 	w.Run(2*time.Minute, nil)
 	first, second, observer := &w.groups[5].hosts[6], &w.groups[6].hosts[7], &w.groups[3].hosts[1]
@@ -157,7 +157,7 @@ func absence(t *testing.T, grace time.Duration, wave bool, meanwhile func(*World
 // TestSlowRebootSharesEpochs takes 128 nodes down for maintenance, and boots them one by one.
 func TestSlowRebootSharesEpochs(t *testing.T) {
 	const period, nodes = time.Minute, 128
-	w := New(Options{Shape: Shape{1, 16, 20}, Seed: *seed})
+	w := New(Options{Shape: Shape{16, 20}, Seed: *seed})
 	w.Start()
 	var down []*host
 	for i := range nodes {
@@ -183,7 +183,7 @@ func TestSlowPowerCycleSharesEpochs(t *testing.T) {
 	const period, mostEpochs = 150 * time.Second, 70
 	for _, racks := range []int{1, 3, 8} {
 		t.Run(fmt.Sprint(racks, " of 8 racks"), func(t *testing.T) {
-			w := New(Options{Shape: Shape{1, 8, 125}, Seed: *seed})
+			w := New(Options{Shape: Shape{8, 125}, Seed: *seed})
 			w.Start()
 			var down []*host
 			for i := range racks * w.PerGroup {

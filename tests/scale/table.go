@@ -13,12 +13,12 @@ import (
 
 // Shapes lists the clusters of the table. The group sizes are plausible rack sizes for such clusters.
 var Shapes = []Shape{
-	{1, 39, 50},   // 1,950 nodes, like Dawning 5000A
-	{1, 20, 50},   // 1,000 nodes, as in the evaluation of Rapid
-	{1, 40, 50},   // 2,000 nodes, as in the evaluation of Rapid
-	{1, 147, 64},  // 9,408 nodes, like Frontier
-	{1, 40, 256},  // 10,240 nodes
-	{1, 248, 256}, // 63,488 nodes, the most that the daemon can be configured for
+	{39, 50},   // 1,950 nodes, like Dawning 5000A
+	{20, 50},   // 1,000 nodes, as in the evaluation of Rapid
+	{40, 50},   // 2,000 nodes, as in the evaluation of Rapid
+	{147, 64},  // 9,408 nodes, like Frontier
+	{40, 256},  // 10,240 nodes
+	{248, 256}, // 63,488 nodes, the most that the daemon can be configured for
 }
 
 // Table holds the measurements of one cluster.
@@ -82,9 +82,6 @@ func (t *Table) idleRow() string {
 	m, b := t.Rate(&t.Idle)
 	d := t.Idle.Window.Seconds()
 	shape := fmt.Sprintf("%d groups of %d", t.Groups, t.PerGroup)
-	if t.Branches > 1 {
-		shape = fmt.Sprintf("%d branches of %s", t.Branches, shape)
-	}
 	return fmt.Sprintf("| **%d nodes**, %s; idle; %.1f KB of memory per node, %.0f MB in total | | | | | | %.1f, %.1f per second | %.0f, %.0f |\n",
 		t.Nodes(), shape,
 		float64(t.Memory)/1e3, float64(t.Memory)*float64(t.Nodes())/1e6, m, b/1000,
@@ -93,7 +90,7 @@ func (t *Table) idleRow() string {
 
 func (t *Table) row(r *Result) string {
 	m, b := t.Extra(r)
-	affected, left := fmt.Sprintf("%d, %s", r.Affected, r.leaders(t.Top())), strconv.Itoa(r.HealthyRemoved)
+	affected, left := fmt.Sprintf("%d, %d+%d", r.Affected, r.Led[0], r.Led[1]), strconv.Itoa(r.HealthyRemoved)
 	if r == &t.Start { // All traffic counts toward the start, and a node that has not joined yet was not removed.
 		m, b = float64(r.All.messages)/float64(t.Nodes()), float64(r.All.bytes)/float64(t.Nodes())
 		affected, left = "", ""
@@ -108,15 +105,6 @@ func (t *Table) row(r *Result) string {
 	}
 	return fmt.Sprintf("| %s | %s | %s | %d, %d | %s | %.1f, %.2f | %.0f, %.0f |\n", r.Fault, affected, took, r.Views, r.Sizes, left, m, b/1000,
 		float64(r.Largest.messages)/d, float64(r.Largest.bytes)/d/1000)
-}
-
-// leaders formats the number of affected leaders at each level, starting with level 0.
-func (r *Result) leaders(top uint8) string {
-	var l []string
-	for _, n := range r.Led[:top+1] {
-		l = append(l, strconv.Itoa(n))
-	}
-	return strings.Join(l, "+")
 }
 
 // Cost describes the memory and CPU time that the simulation used.
@@ -201,11 +189,11 @@ type Result struct {
 	// Took is the time until every healthy host published a view of exactly the healthy hosts. It is negative on a
 	// timeout.
 	Took     time.Duration
-	Affected int               // Affected is the number of hosts that the fault affected.
-	Led      [rules.Levels]int // Led counts the affected hosts that led a group, by level.
-	Out      int               // Out counts the affected hosts that are not members at the end.
-	Views    int               // Views counts the distinct views that any host published.
-	Sizes    int               // Sizes counts the distinct numbers of members in those views.
+	Affected int    // Affected is the number of hosts that the fault affected.
+	Led      [2]int // Led counts the affected hosts that led a group, by level.
+	Out      int    // Out counts the affected hosts that are not members at the end.
+	Views    int    // Views counts the distinct views that any host published.
+	Sizes    int    // Sizes counts the distinct numbers of members in those views.
 	// HealthyRemoved counts the healthy hosts that were missing from one of those views.
 	HealthyRemoved int
 	Window         time.Duration // Window is the time during which All and Largest were counted.
@@ -266,10 +254,7 @@ func (w *World) Start() Result {
 
 // awaitStable waits until the seats are filled and the cluster is idle.
 func (w *World) awaitStable() {
-	seats := min(7, w.Branches*w.Groups)
-	if w.Branches > 1 {
-		seats = min(7, w.Branches)
-	}
+	seats := min(7, w.Groups)
 	for end := w.Now + convergeTimeout; !w.watch.converged || w.seats() < seats; w.Run(w.Interval, nil) {
 		if w.Now > end || w.failure != nil {
 			w.fail("the cluster is not stable: %d of %d seats are filled, %d of %d hosts agree\n%s",
@@ -286,7 +271,7 @@ func (w *World) MeasureIdle() Result { return w.measure("none", 0, 20*time.Secon
 // MeasureFault injects a fault and measures it. The caller must then repair the affected hosts.
 func (w *World) MeasureFault(f *Fault) (r Result, affected []*host) {
 	affected = f.Select(w)
-	var led [rules.Levels]int
+	var led [2]int
 	for _, h := range affected {
 		h.affected = true
 		for level := range led {

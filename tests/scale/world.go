@@ -12,22 +12,12 @@ import (
 
 // Shape describes the number and size of a cluster's groups.
 type Shape struct {
-	// Branches is the number of groups at level 1. If it is 1, that group is the top and the cluster has two levels.
-	Branches int
-	Groups   int // Groups is the number of level 0 groups in each branch.
+	Groups   int
 	PerGroup int
 }
 
 // Nodes returns the total number of nodes.
-func (s Shape) Nodes() int { return s.Branches * s.Groups * s.PerGroup }
-
-// Top returns the highest level.
-func (s Shape) Top() uint8 {
-	if s.Branches > 1 {
-		return 2
-	}
-	return 1
-}
+func (s Shape) Nodes() int { return s.Groups * s.PerGroup }
 
 // Options defines a run.
 type Options struct {
@@ -95,12 +85,12 @@ func New(o Options) *World {
 	w := &World{Options: o, rng: rand.New(rand.NewPCG(o.Seed, 0x7363616c65)), contents: newContents(), byAddress: map[string]*host{}}
 	w.meter.start()
 	w.watch.start(w)
-	w.groups = make([]group, o.Branches*o.Groups)
+	w.groups = make([]group, o.Groups)
 	w.hosts = make([]host, o.Nodes())
 	for i := range w.groups {
 		g := &w.groups[i]
 		g.w = w
-		g.number = uint16(i/o.Groups*rules.PerBranch + i%o.Groups)
+		g.number = uint16(i)
 		g.hosts = w.hosts[i*o.PerGroup : (i+1)*o.PerGroup]
 		for j := range g.hosts {
 			g.hosts[j].init(w, g, i*o.PerGroup+j)
@@ -109,12 +99,8 @@ func New(o Options) *World {
 		w.inventory = append(w.inventory, g.names)
 	}
 	w.machines.start(w)
-	apart := 1
-	if o.Branches > 1 {
-		apart = o.Groups
-	}
 	for i := range min(3, len(w.groups)) {
-		f := &w.groups[i*apart%len(w.groups)].hosts[0]
+		f := &w.groups[i].hosts[0]
 		w.founders, w.contacts = append(w.founders, f.peer.Name), append(w.contacts, f.peer.RPC)
 	}
 	return w
@@ -205,7 +191,7 @@ func (w *World) lost(from, to *host) bool {
 }
 
 // root returns the host that leads the top level, or nil.
-func (w *World) root() *host { return w.leader(w.Top(), 0) }
+func (w *World) root() *host { return w.leader(1, 0) }
 
 // leader returns the host that leads a group, or nil.
 func (w *World) leader(level uint8, number uint16) (best *host) {
@@ -238,7 +224,7 @@ func (w *World) seats() int {
 	if root == nil {
 		return 0
 	}
-	return rules.Voters(w.Top(), root.at(rules.SeatAt(w.Top())).Committed.Members).Len()
+	return rules.Voters(1, root.at(rules.SeatAt(1)).Committed.Members).Len()
 }
 
 func (w *World) isFounder(h *host) bool { return slices.Contains(w.founders, h.peer.Name) }

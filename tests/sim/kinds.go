@@ -62,8 +62,8 @@ func drawRelays(seed uint64) Options {
 // drawLocalDisks returns the options of a run whose VMs have local disks, so that V6 applies.
 func drawLocalDisks(seed uint64) Options {
 	o := Draw(seed)
-	if groups := DrawGroups(seed); seed%4 == 0 && groups.Top == 1 {
-		o = groups
+	if seed%4 == 0 {
+		o = DrawGroups(seed)
 	}
 	o.Virtual, o.Pauses = o.Class != Calm, false
 	o.LocalDisks, o.Grace = true, time.Duration(10+seed%90)*o.Interval

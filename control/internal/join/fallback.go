@@ -9,8 +9,8 @@ import (
 )
 
 // fallback paces the requests that a node sends to the contacts if it does not speak for its group. Such a node needs
-// the contacts if its peers are dead, if they run a release without relays, or if their names do not resolve. A contact
-// then redirects it by address to its group's relay or leader. One fallback asks up to fallbackTries contacts.
+// the contacts if its peers are dead, or if their names do not resolve. A contact then redirects it by address to its
+// group's relay or leader. One fallback asks up to fallbackTries contacts.
 type fallback struct {
 	endedAt  rules.Time // when the last fallback ended; 0: there was none
 	tries    int        // contacts that the current fallback has asked; 0: none is in progress

@@ -28,7 +28,7 @@ type Briefing struct {
 	VotedInstance uint32
 	// LeaderIsLocal is set above level 0 if another node of this host leads the same group.
 	LeaderIsLocal bool
-	// LeadsBelow is set above level 0 if this host leads its group at the level below.
+	// LeadsBelow is set at level 1 if this host leads its group at level 0.
 	LeadsBelow bool
 	// TopVoters lists the recorded voters of the top level, and the recorded founders that the host's file lacks.
 	TopVoters []record.Voter
