@@ -17,8 +17,7 @@ type ColdStart struct {
 	PowerCycle bool
 	NoNames    bool // NoNames sets Options.NoNames.
 	// Dead selects the hosts that stay off, by position in their group. Founders always boot.
-	Dead       func(position int) bool
-	OldRelease func(position int) bool // OldRelease selects the hosts that follow the rules of release 0.3.
+	Dead func(position int) bool
 }
 
 // ColdStarts are the cases of the table.
@@ -26,7 +25,6 @@ var ColdStarts = []ColdStart{
 	{Name: "first start, all nodes present"},
 	{Name: "power returns, founders boot 10 s late", PowerCycle: true, FoundersAfter: 10 * time.Second},
 	{Name: "first half of each group is dead", Dead: func(position int) bool { return position < 128 }},
-	{Name: "first 8 nodes of each group run release 0.3", OldRelease: func(position int) bool { return position > 0 && position <= 8 }},
 	{Name: "node names do not resolve", NoNames: true},
 }
 
@@ -34,7 +32,7 @@ var ColdStarts = []ColdStart{
 type StartResult struct {
 	// Took is the time from the last boot until all hosts publish the same complete view. It is negative on a timeout.
 	Took time.Duration
-	// Callers counts the nodes of the current release that sent requests to founders or the root in another group.
+	// Callers counts the nodes that sent requests to founders or the root in another group.
 	Callers     int
 	Requests    int // Requests is the number of those requests.
 	Connections int // Connections is the largest number of inbound connections that one daemon held.
@@ -54,9 +52,6 @@ func (r StartResult) Row(s Shape, c *ColdStart) string {
 func (c *ColdStart) Run(o Options, timeout time.Duration) (StartResult, error) {
 	o.NoNames = c.NoNames
 	w := New(o)
-	for i := range w.hosts {
-		w.hosts[i].oldRelease = c.OldRelease != nil && c.OldRelease(i%o.PerGroup)
-	}
 	if c.PowerCycle {
 		w.Start()
 		for i := range w.hosts {

@@ -53,44 +53,23 @@ func printVerbose(text string) {
 	}
 }
 
-// TestFoundersBootLast boots 1,100 nodes before the founders. By the rules of release 0.3 the waiting nodes take
-// all connections of each founder, so the founders cannot reach each other.
+// TestFoundersBootLast boots 1,100 nodes before the founders. The waiting nodes must not take so many connections of
+// each founder that the founders cannot reach each other.
 func TestFoundersBootLast(t *testing.T) {
 	o := Options{Shape: Shape{5, 220}, Seed: *seed}
-	current := ColdStart{FoundersAfter: 5 * time.Second, FoundersApart: 5 * time.Second}
-	released := current
-	released.OldRelease = func(int) bool { return true }
-	r, err := released.Run(o, 30*time.Second)
-	must.Do(t, err)
-	if r.Took >= 0 || r.Connections != releasedConnections {
-		t.Errorf("released rules: %+v, want no cluster and %d connections", r, releasedConnections)
-	}
-	r, err = current.Run(o, time.Minute)
+	start := ColdStart{FoundersAfter: 5 * time.Second, FoundersApart: 5 * time.Second}
+	r, err := start.Run(o, time.Minute)
 	must.Do(t, err)
 	if r.Took < 0 || r.Took > 5*time.Second || r.Connections > 2*o.PerGroup {
-		t.Errorf("current rules: %+v, want a cluster within 5s and at most %d connections", r, 2*o.PerGroup)
+		t.Errorf("got %+v, want a cluster within 5s and at most %d connections", r, 2*o.PerGroup)
 	}
 }
 
 // TestRejoinDespiteUnreachableNodes reboots a healthy node while all racks but three ask to join from behind a
-// firewall. By the rules of release 0.3 the answers to those racks occupy all sending slots of the founders.
+// firewall. The answers to those racks must not delay the founders' other messages.
 func TestRejoinDespiteUnreachableNodes(t *testing.T) {
-	if took := rejoinDespiteFirewall(t, true); took >= 0 {
-		t.Errorf("released rules: the node rejoined after %v, want it to stay out", took)
-	}
-	if took := rejoinDespiteFirewall(t, false); took < 0 || took > 2*time.Second {
-		t.Errorf("current rules: the node rejoined after %v, want at most 2s (negative: never)", took)
-	}
-}
-
-// rejoinDespiteFirewall returns how long the healthy node stays out of the view, or -1 if that is more than 20 s.
-func rejoinDespiteFirewall(t *testing.T, released bool) time.Duration {
-	t.Helper()
 	w := New(Options{Shape: Shape{*groups, 256}, Seed: *seed})
 	healthy, unreachable := w.hosts[:3*256], w.hosts[3*256:]
-	for i := range w.hosts {
-		w.hosts[i].oldRelease = released
-	}
 	for i := range healthy {
 		healthy[i].boot()
 	}
@@ -113,11 +92,9 @@ func rejoinDespiteFirewall(t *testing.T, released bool) time.Duration {
 			len(unreachable), w.meter.outsideRequests, most)
 	}
 	node.boot()
-	began, took := w.Now, time.Duration(-1)
-	if w.Run(20*time.Second, converged) {
-		took = w.Now - began
-	}
+	rejoined := w.Run(2*time.Second, converged)
 	must.Do(t, w.failure)
-	t.Logf("released rules %v: rejoined after %v; %d requests", released, took, w.meter.outsideRequests)
-	return took
+	if !rejoined {
+		t.Errorf("the node did not rejoin within 2s\n%s", w.describe())
+	}
 }

@@ -20,8 +20,7 @@
 //   - A step of a daemon takes 20 us and reads one message.
 //   - RPCs (rpc.go, rpc_server.go) need a connection. The model has TLS handshakes, idle timeouts, persistent
 //     connections, queues, backoff and the server's limits. Handshakes and messages cost CPU time at both ends, as
-//     measured on the real daemon. A host can instead follow the rules of release 0.3: 32 sending slots, a server
-//     that stops accepting at 1,024 connections, and no relays. Such a host still backs off as today's protocol does.
+//     measured on the real daemon.
 //   - Name lookups take no time. The CPU time for publishing a view is not modeled.
 //   - If nothing happens in a group of level 0 except heartbeats that all members answer, its heartbeats are computed
 //     instead of simulated (group.go). Options.EveryHeartbeat turns that off, and TestIdleModelMatchesSimulation

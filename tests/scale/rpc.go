@@ -36,11 +36,6 @@ const (
 	backoffMin      = 25 * time.Millisecond
 	backoffMaxPeer  = 250 * time.Millisecond
 	backoffMaxOther = 2 * time.Second
-
-	// Release 0.3 shares a few sending slots among all destinations, and drops messages beyond these limits.
-	releasedSlots    = 32
-	releasedOutboxes = 512
-	releasedQueueMax = 32
 )
 
 // endpoint is the RPC state of a running daemon. A crash discards it, which ends its calls and connections.
@@ -51,9 +46,6 @@ type endpoint struct {
 	handshakes, messages cpu
 
 	outboxes  map[string]*outbox // by address: a name and an IP address of one daemon share no connection
-	active    int                // outboxes that hold a message
-	slotsUsed int                // of releasedSlots
-	slotQueue []*outbox          // outboxes that wait for a slot
 	encoded   any                // the last large payload, whose encoding the next receiver shares
 	replyRate rateLimit
 	keepDue   bool // whether a refresh of the persistent connections is scheduled
@@ -134,13 +126,10 @@ func (h *host) SendMessage(l *protocol.Envelope) {
 	}
 }
 
-// send queues a message by the rules of the sender's release. A nil message only opens the connection.
+// send queues a message. A nil message only opens the connection.
 func (box *outbox) send(m *message) {
-	e := box.from
 	switch {
-	case e.host.oldRelease && (len(box.queue) >= releasedQueueMax || !box.running && e.active >= releasedOutboxes):
-		return
-	case e.host.oldRelease || m == nil:
+	case m == nil:
 	case m.Content != nil && m.payload != nil && box.inFlight != nil && box.inFlight.payload == m.payload:
 		return
 	default:
@@ -150,7 +139,6 @@ func (box *outbox) send(m *message) {
 	box.queue = append(box.queue, m)
 	if !box.running {
 		box.running = true
-		e.active++
 		box.next()
 	}
 }
@@ -162,13 +150,9 @@ func (box *outbox) next() {
 	case !e.isRunning():
 	case len(box.queue) == 0:
 		box.queue, box.running = nil, false
-		e.active--
-	case e.host.oldRelease && e.slotsUsed == releasedSlots:
-		e.slotQueue = append(e.slotQueue, box)
 	case box.backoff() > 0:
 		w.After(box.backoff(), box.next)
 	default:
-		e.slotsUsed++
 		box.inFlight, box.queue, box.began = box.queue[0], box.queue[1:], w.Now
 		(&call{outbox: box, m: box.inFlight, deadline: w.Now + sendTimeout}).begin()
 	}
@@ -177,7 +161,7 @@ func (box *outbox) next() {
 // backoff returns how long the next call must still wait after failed ones.
 func (box *outbox) backoff() time.Duration {
 	h := box.from.host
-	if box.failures == 0 || h.oldRelease {
+	if box.failures == 0 {
 		return 0
 	}
 	limit := backoffMaxOther
@@ -260,7 +244,7 @@ func (c *call) begin() {
 
 func (c *call) isLowPriorityReply() bool {
 	h, m := c.from.host, c.m
-	return !h.oldRelease && m != nil && m.isDeferrable() &&
+	return m != nil && m.isDeferrable() &&
 		(m.Kind == protocol.MessageAnswer || m.Kind == protocol.MessageContent) && !h.hasPriorityFor(c.to)
 }
 
@@ -294,7 +278,7 @@ func (c *call) request() {
 		return
 	}
 	work := callCPU + m.cost(sendCPU)
-	if m.payload == nil || m.payload != e.encoded || e.host.oldRelease {
+	if m.payload == nil || m.payload != e.encoded {
 		work += m.cost(encodeCPU)
 	}
 	if m.payload != nil && m.payload != e.encoded {
@@ -337,15 +321,8 @@ func (c *call) fail() {
 
 func (c *call) end() { c.finish(0) }
 
-// finish frees the call's sending slot, and begins the calls that waited.
+// finish ends the call, and begins the outbox's next one.
 func (c *call) finish(failures int) {
-	e := c.from
 	c.ended, c.inFlight, c.failures = true, nil, failures
-	e.slotsUsed--
-	if len(e.slotQueue) > 0 {
-		waiting := e.slotQueue[0]
-		e.slotQueue = e.slotQueue[1:]
-		waiting.next()
-	}
 	c.next()
 }

@@ -15,16 +15,11 @@ const (
 	handshakeEvery   = time.Second / 500 // the rate of low-priority handshakes, in each direction
 	handshakeBurst   = 256
 	handshakeWaitMax = 500 * time.Millisecond
-
-	// Release 0.3 stops accepting at releasedConnections. Further connections wait in the kernel's backlog.
-	releasedConnections = 1024
-	backlogMax          = 4096
 )
 
 // server is the receiving side of an endpoint.
 type server struct {
 	inbound   []*connection
-	backlog   []*call
 	rate      rateLimit
 	answering *call // the request to join that the current step reads
 }
@@ -66,19 +61,10 @@ func (r *rateLimit) reserve(now time.Duration) (wait time.Duration, ok bool) {
 	return wait, true
 }
 
-// accept handles a new TCP connection by the rules of the server's release.
+// accept handles a new TCP connection.
 func (e *endpoint) accept(c *call) {
 	w := e.host.w
-	if e.host.oldRelease {
-		c.timeOut() // unless it has ended by then
-		if len(e.backlog) < backlogMax {
-			if e.backlog = append(e.backlog, c); len(e.backlog) == 1 {
-				e.acceptBacklog()
-			}
-		}
-		return
-	}
-	if c.m == nil || !c.m.isDeferrable() && !c.from.host.oldRelease || e.host.hasPriorityFor(c.from.host) {
+	if c.m == nil || !c.m.isDeferrable() || e.host.hasPriorityFor(c.from.host) {
 		e.handshake(c, true)
 	} else if wait, ok := e.rate.reserve(w.Now); ok {
 		c.after(wait, func() { e.handshake(c, false) })
@@ -87,33 +73,12 @@ func (e *endpoint) accept(c *call) {
 	}
 }
 
-// acceptBacklog accepts waiting connections while there is room, and checks again later if some are left. A released
-// client keeps dialing after its call has timed out, and uses the connection for its next call.
-func (e *endpoint) acceptBacklog() {
-	for e.isRunning() && len(e.backlog) > 0 {
-		if e.dropClosed(); len(e.inbound) >= releasedConnections {
-			e.host.w.After(100*time.Millisecond, e.acceptBacklog)
-			return
-		}
-		c := e.backlog[0]
-		if e.backlog = e.backlog[1:]; !c.ended || c.from.host.oldRelease && !c.conn.isOpen() {
-			e.handshake(c, false)
-		}
-	}
-}
-
-func (e *endpoint) dropClosed() {
-	e.inbound = slices.DeleteFunc(e.inbound, func(c *connection) bool { return !c.isOpen() })
-}
-
 // handshake spends the CPU time of both ends, and then lets the call send its request.
 func (e *endpoint) handshake(c *call, priority bool) {
 	w := e.host.w
 	c.conn.close()
 	c.conn = &connection{client: c.outbox, server: e, usedAt: w.Now, priority: priority}
-	if !e.host.oldRelease {
-		e.makeRoom(priority)
-	}
+	e.makeRoom(priority)
 	e.inbound = append(e.inbound, c.conn)
 	w.meter.connections = max(w.meter.connections, len(e.inbound))
 	serverTakes := e.handshakes.run(w.Now, handshakeCPU)
@@ -124,7 +89,7 @@ func (e *endpoint) handshake(c *call, priority bool) {
 
 // makeRoom evicts the connection that has been idle for longest, if its class is full.
 func (e *endpoint) makeRoom(priority bool) {
-	e.dropClosed()
+	e.inbound = slices.DeleteFunc(e.inbound, func(c *connection) bool { return !c.isOpen() })
 	var oldest *connection
 	room := idleMax
 	if priority {
@@ -161,10 +126,7 @@ func (e *endpoint) receive(c *call) {
 			c.conn.priority = true
 		}
 		h.w.meter.received(c.from.host, h, m)
-		switch join := m.Kind == protocol.MessageJoin; {
-		case join && h.oldRelease: // it ignores the report of the sender's group
-			m.Answer, m.Epoch, m.Version = nil, 0, 0
-		case join && !c.from.host.oldRelease:
+		if m.Kind == protocol.MessageJoin {
 			h.deliver(delivery{m: &m.Message, call: c})
 			return
 		}

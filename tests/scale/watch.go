@@ -218,7 +218,7 @@ func (m *meter) frames(from, to *host, n uint64) {
 // received counts the requests that founders and the root get from other groups.
 func (m *meter) received(from, to *host, sent *message) {
 	request := sent.Kind == protocol.MessageWant || sent.Level == 0 && (sent.Kind == protocol.MessageJoin || sent.Kind == protocol.MessageFetch)
-	if request && from.group != to.group && !from.oldRelease {
+	if request && from.group != to.group {
 		m.outsiders[from] = true
 		m.outsideRequests++
 	}
