@@ -92,7 +92,9 @@ func (l *lab) startSimulator(ctx context.Context, unreachable bool) error {
 		return fmt.Errorf("start the simulator: %w", err)
 	}
 	l.simulator, l.requests, l.replies = c, json.NewEncoder(in), json.NewDecoder(out)
-	_, err := l.askSimulator(SimulatorConfig{Config: l.Nodes()[0].Config(), Nodes: l.simulated, Direct: l.options.Direct, Unreachable: unreachable})
+	_, err := l.askSimulator(SimulatorConfig{
+		Config: l.Nodes()[0].Config(), Nodes: l.simulated, Isolated: l.options.Isolated, Unreachable: unreachable,
+	})
 	return err
 }
 

@@ -27,9 +27,9 @@ type Options struct {
 	FoundWait time.Duration // FoundWait is the daemons' found_wait setting, or zero for the lab's default.
 	Pause     time.Duration // Pause is how long the running daemons are under load before each further step.
 
-	// Direct makes the simulated nodes behave like release 0.3: each one asks the contacts itself, and each answer
-	// needs a new connection back to the node.
-	Direct bool
+	// Isolated keeps the simulated nodes from reaching each other, as if their names did not resolve. No node then has
+	// a relay, so each one asks the founders itself.
+	Isolated bool
 }
 
 // Result is the outcome of a scenario.

@@ -45,9 +45,7 @@ func (n *simulatedNode) open(ctx context.Context, cfg protocol.HostConfig, at ne
 	n.sender = testbridge.NewRPCSender(identity, zerolog.Nop())
 	n.sender.BindTo(at.Addr())
 	n.sender.SetContacts(cfg.Contacts)
-	if !c.Direct {
-		n.sender.Deliver = n.take
-	}
+	n.sender.Deliver = n.take
 	if c.Unreachable {
 		err = dropConnections(ctx, at)
 	} else {
@@ -135,7 +133,7 @@ func (n *simulatedNode) send(e protocol.Envelope) {
 	case other == nil:
 		n.simulator.requests.Add(1)
 		n.sender.Send(e)
-	case !n.simulator.Unreachable:
+	case !n.simulator.Unreachable && !n.simulator.Isolated:
 		go other.step(&e.Message)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"math"
 	"net"
 	"net/netip"
 	"strconv"
@@ -39,7 +38,7 @@ type SimulatorConfig struct {
 	// Config is the path of a real node's configuration, whose last groups list the simulated nodes.
 	Config      string `json:"config"`
 	Nodes       int    `json:"nodes"`       // Nodes is the number of simulated nodes.
-	Direct      bool   `json:"direct"`      // Direct is a copy of Options.Direct.
+	Isolated    bool   `json:"isolated"`    // Isolated is a copy of Options.Isolated.
 	Unreachable bool   `json:"unreachable"` // Unreachable makes the nodes drop incoming connections.
 }
 
@@ -176,9 +175,6 @@ func (s *simulator) sharedConfig() protocol.HostConfig {
 		Cluster: cfg.Cluster, ClusterID: wire.ClusterID(cfg.Cluster), Founders: cfg.Founders, Contacts: cfg.Contacts,
 		Interval: cfg.Interval, Rounds: cfg.Rounds, JoinWindow: cfg.JoinWindow, FoundWait: cfg.FoundWait,
 	}}
-	if s.Direct {
-		h.RelayAbove = math.MaxInt
-	}
 	for i := range cfg.Groups {
 		h.Inventory = append(h.Inventory, cfg.Groups[i].Nodes)
 	}

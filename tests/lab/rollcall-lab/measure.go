@@ -62,7 +62,6 @@ func loadCommand() *cobra.Command {
 	f := c.Flags()
 	f.IntVar(&waiting, "waiting", 10_000, "`nodes` that boot before the founders; 0 skips the scenario")
 	f.IntVar(&unreachable, "unreachable", 2000, "`nodes` to which connections are dropped; 0 skips the scenario")
-	f.BoolVar(&o.Direct, "direct", false, "make every simulated node contact the founders itself and wait for a call back, as in release 0.3")
 	f.DurationVar(&o.Pause, "pause", 5*time.Second, "`time` under load between the starts of two founders, and before each reboot")
 	f.DurationVar(&o.FoundWait, "found-wait", 10*time.Second, "`time` that founders wait for nodes that do not answer")
 	f.StringVar(&o.Lab, "name", "load", "name of the lab")
