@@ -1,3 +1,0 @@
-#!/bin/bash
-exec rollcall run --hostfile hosts --restart 3 --min-nodes 2 -- sh -c '
-    exec mpirun --hostfile "$ROLLCALL_JOB_HOSTFILE" rollcall run -- ./app'
