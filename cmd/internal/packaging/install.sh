@@ -33,9 +33,9 @@ changed() {
 # The manual is copied as a whole directory. It gets a list of its files, so that removing them spares any others.
 manifest=.installed
 
-# copied DIRECTORY prints the names in the directory's list. Version 0.4 wrote no list, so manual-0.4 replaces it.
+# copied DIRECTORY prints the names in the directory's list, or nothing if it has no list.
 copied() {
-	if [[ -f $1$manifest ]]; then cat "$1$manifest"; else cat cmd/internal/packaging/manual-0.4; fi
+	[[ ! -f $1$manifest ]] || cat "$1$manifest"
 }
 
 put() {
