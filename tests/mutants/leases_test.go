@@ -128,11 +128,6 @@ var leaseMutants = []mutant{
 		check:   "../control/internal/leader TestLaterGenerationWaits", breaks: "takes the slot immediately",
 	},
 	{
-		name:    "a reassigned slot gets leases before an epoch has recorded that it was empty",
-		patches: []patch{{"internal/leader/child_slots.go", "p.slotHeldSince(s) > known+1", "p.slotHeldSince(s) > known+100"}},
-		check:   "../control/internal/leader TestReassignedSlotWaitsForEpoch", breaks: "no epoch is known: [0 0 0 0]",
-	},
-	{
 		name:    "a faster leader waits only for its own hold-off after a transfer",
 		patches: []patch{waitsOwnHoldOff},
 		check:   "sim TestFasterLeaderWaitsForOldLeases", breaks: "G4",

@@ -242,8 +242,13 @@ var recoveryMutants = []mutant{
 		check: "uplinks", breaks: "V1", seeds: "1200",
 	},
 	{
+		name:    "a founder in a later generation drops the roster from a node without a register",
+		patches: []patch{{"internal/node/join.go", "generation == 0 && m.Instance == n.Record.Instance", "false"}},
+		check:   "../control/internal/node TestFounderHoldsRosterWithoutGeneration", breaks: "generation 0: held is false",
+	},
+	{
 		name:    "a restarted root publishes an epoch before the running groups have reported",
-		patches: []patch{{"internal/leader/child_states.go", "&& beganWithRestart", "&& beganWithRestart && false"}},
+		patches: []patch{{"internal/leader/child_states.go", "return beganWithRestart", "return beganWithRestart && false"}},
 		check:   "sim TestRestartKeepsRunningGroupsInEveryEpoch", breaks: "of 4 groups",
 	},
 	{

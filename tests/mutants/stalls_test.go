@@ -191,7 +191,7 @@ var (
 
 var (
 	claimsPromisedBallot = patch{
-		"internal/hierarchy/host_state.go", "[rules.SeatAt(level-1)].Accepted.Ballot, 1)", "[rules.SeatAt(level-1)].Promised, 1)",
+		"internal/hierarchy/host_state.go", "[0].Accepted.Ballot, 1)", "[0].Promised, 1)",
 	}
 	keepsAskingForSlot = patch{"internal/handover/representative.go", "joining && assignedBallot(n).Term() == 0", "joining"}
 	asksWithoutLeading = patch{"internal/node/join.go", "Ask(n.State, !n.LeadsBelow)", "Ask(n.State, false)"}
