@@ -39,19 +39,18 @@ struct rc_marked_header {
 /* RC_MARK_PREFIX starts a multicast address, so no packet that the stack sends appears to have a mark. */
 #define RC_MARK_PREFIX 0x5353
 
-/* rc_set_mark stores the mark in the packet, and in skb->mark for a rollback to release 0.5 while the clock runs. */
+/* rc_set_mark stores the mark in the packet. */
 static __always_inline void rc_set_mark(struct __sk_buff *skb, __u32 mark)
 {
 	struct rc_marked_header *h = (void *)(long)skb->data;
 
-	skb->mark = mark;
 	if ((void *)(h + 1) <= (void *)(long)skb->data_end) {
 		h->prefix = RC_MARK_PREFIX;
 		h->mark = mark;
 	}
 }
 
-/* rc_mark returns a packet's mark. The daemon's packets and the frames of release 0.5 have it only in skb->mark. */
+/* rc_mark returns a packet's mark. The daemon's packets have it only in skb->mark. */
 static __always_inline __u32 rc_mark(const struct __sk_buff *skb)
 {
 	const struct rc_marked_header *h = (void *)(long)skb->data;

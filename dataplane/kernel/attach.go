@@ -3,6 +3,7 @@ package kernel
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
@@ -15,8 +16,7 @@ import (
 
 // These are the names of the pins that keep an entry program attached. A TC entry program uses a tcx link if the kernel
 // supports it. Otherwise it uses a filter, whose program is pinned so that the filter can be identified later. The
-// attach record calls both modes TC, so that release 0.1, which does not know tcx, can adopt the pins: it adds its
-// own filter after the link, and its detach removes the link by deleting the pin.
+// attach record calls both modes TC.
 const (
 	pinXDPLink  = "rc_xdp_link"
 	pinTCXLink  = "rc_tcx_link"
@@ -122,6 +122,37 @@ func (k *Plane) attachInFirstMode(dir string, r *railState, d *attachRecord, mod
 	}
 	k.reportAttachMode(r, modeNone)
 	return fmt.Errorf("attach to interface %s: %w", r.Link.Name, errors.Join(refused...))
+}
+
+// removeDuplicateEntry leaves exactly one entry program on a rail, and upgrades a filter to tcx if it can. A crash
+// during a change of the attach mode leaves two. Errors are ignored, because the duplicate is harmless.
+func (k *Plane) removeDuplicateEntry(dir string, r *railState, d *attachRecord) {
+	unused := pinTCXLink
+	if d.Attach == modeTC {
+		unused = pinXDPLink
+	}
+	removeLink(filepath.Join(dir, pinOf(unused, r.number)))
+	if d.Attach == modeTC && r.handle.link == nil && k.attachTCX(dir, r) != nil {
+		return
+	}
+	if removeFilter(dir, r.number, d) == nil {
+		writeRecord(k.record, r.number, *d) // If this fails, Detach only checks one more qdisc.
+	}
+}
+
+// mayHaveEthernetEntry reports whether the rail's device has no Ethernet headers but may have the entry program for
+// Ethernet, which finds no frames there. A bond can change its type.
+func (r *railState) mayHaveEthernetEntry(dir string) bool {
+	if r.Link.Layer().Ethernet {
+		return false
+	}
+	filter, err := ebpf.LoadPinnedProgram(filepath.Join(dir, pinOf(pinTCFilter, r.number)), nil)
+	if err != nil {
+		return true // Looking up a link's program needs CAP_SYS_ADMIN, but replacing that program loses no frame.
+	}
+	defer filter.Close()
+	info, err := filter.Info()
+	return err != nil || info.Name != progTCIPEntry
 }
 
 // reportAttachMode records a rail's attach mode in the description.

@@ -259,9 +259,8 @@ func loadHook(t *testing.T, k *Plane, h *hook) (programs programSet) {
 	return programs
 }
 
-// attachLikeFirstRelease attaches an entry program as release 0.1 does when it finds a tcx link, which it does not
-// recognize.
-func attachLikeFirstRelease(t *testing.T, k *Plane, mode attachMode) {
+// attachSecondEntry attaches an entry program next to the tcx link.
+func attachSecondEntry(t *testing.T, k *Plane, mode attachMode) {
 	t.Helper()
 	dir, at := k.report.About.PinDir, k.rails[0].Link.Index
 	d := attachRecord{Ifindex: uint32(at), Attach: mode}
@@ -301,9 +300,9 @@ func (s *testNode) awaitReply(t *testing.T, slot int, round uint64) {
 	}
 }
 
-// TestRollbackToFirstReleaseLeavesOneEntryProgram checks that a node that has two entry programs after a rollback to
-// release 0.1 answers each heartbeat once, and that the next daemon removes one of them.
-func TestRollbackToFirstReleaseLeavesOneEntryProgram(t *testing.T) {
+// TestSecondEntryProgramIsRemoved checks that a node that has two entry programs, as after a crash during a change of
+// the attach mode, answers each heartbeat once, and that the next daemon removes one of them.
+func TestSecondEntryProgramIsRemoved(t *testing.T) {
 	for _, mode := range []attachMode{modeTC, modeNative} {
 		t.Run(mode.String(), func(t *testing.T) {
 			w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
@@ -314,7 +313,7 @@ func TestRollbackToFirstReleaseLeavesOneEntryProgram(t *testing.T) {
 			w.Enter(t, 0)
 			attachPassAll(t) // Otherwise native XDP replies are lost.
 			w.Enter(t, 1)
-			attachLikeFirstRelease(t, member.Plane, mode)
+			attachSecondEntry(t, member.Plane, mode)
 			w.Enter(t, 0)
 			const rounds = 5
 			for round := range uint64(rounds) {
@@ -388,7 +387,7 @@ func TestKernelLoadsOneHook(t *testing.T) {
 	if isInstalled(k, mapXDPProgs) || !isInstalled(k, mapTCProgs) {
 		t.Fatal("a daemon that uses TC must install the TC programs and not the XDP programs")
 	}
-	loadHook(t, k, hookXDP) // Release 0.1 loads both hooks.
+	loadHook(t, k, hookXDP)
 	if !isInstalled(k, mapXDPProgs) || !isInstalled(k, mapXDPLogic) {
 		t.Fatal("openHook did not install the XDP programs")
 	}
@@ -498,8 +497,8 @@ func hexOf(mac [6]byte) string {
 }
 
 // TestKernelAdoptsWithNewPortAndEtherType checks that a daemon with another port and EtherType adopts the pins and
-// updates the entry programs in every attach mode. This must also work after release 0.1, which does not pin
-// mapNumbers.
+// updates the entry programs in every attach mode. This must also work after a crash that came before
+// mapNumbers was pinned.
 func TestKernelAdoptsWithNewPortAndEtherType(t *testing.T) {
 	for _, c := range []struct {
 		attach, transport string
@@ -694,35 +693,6 @@ func TestKernelAttachesToEveryRail(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// TestKernelWidensRecord checks that an attach record with room for only one rail is adopted, and that its entry
-// program stays attached.
-func TestKernelWidensRecord(t *testing.T) {
-	planetest.NewWire(t)
-	opt := planetest.Options(planetest.PinDir(t))
-	opt.Attach = plane.AttachTC
-	k := openKernel(t, opt)
-	d, err := readRecord(k.record, 0)
-	must.Do(t, err)
-	k.Close()
-	narrow, err := ebpf.NewMap(&ebpf.MapSpec{Name: mapRecord, Type: ebpf.Array, KeySize: 4, ValueSize: uint32(len(plane.BytesOf(&d))), MaxEntries: 1})
-	must.Do(t, err)
-	defer narrow.Close()
-	path := filepath.Join(PinPath(opt.PinDir, opt.Cluster), mapRecord)
-	for _, err := range []error{writeRecord(narrow, 0, d), os.Remove(path), narrow.Pin(path)} {
-		must.Do(t, err)
-	}
-	opt.Rails = append(opt.Rails, addRail(t, 1))
-	k = openKernel(t, opt)
-	if !k.Describe().Adopted || countAttached(t, planetest.Interface) != 1 || countAttached(t, opt.Rails[1].Interface) != 1 {
-		t.Errorf("description after adoption: %+v", k.Describe())
-	}
-	k.Close()
-	must.Do(t, Detach(opt.PinDir, opt.Cluster))
-	if n := countAttached(t, planetest.Interface) + countAttached(t, opt.Rails[1].Interface); n != 0 {
-		t.Errorf("%d entry programs after detaching", n)
 	}
 }
 

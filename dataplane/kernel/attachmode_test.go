@@ -156,7 +156,7 @@ func TestKernelAnswersOnIPDeviceUntilDetached(t *testing.T) {
 	}
 }
 
-// Release 0.1 leaves the entry program for Ethernet on devices that have no Ethernet header.
+// A bond that changes its type leaves the entry program for Ethernet on a device that has no Ethernet header.
 func TestKernelReplacesEthernetEntryOnIPDevice(t *testing.T) {
 	for _, filters := range []bool{false, true} {
 		t.Run(fmt.Sprint("filters ", filters), func(t *testing.T) {

@@ -125,21 +125,6 @@ func TestClockNeedsNoMetadata(t *testing.T) {
 	}
 }
 
-// TestClockFramesSuitRelease05 checks that the clock keeps ticking on skb->mark alone, which is all that release 0.5
-// reads and writes. An upgrade or a rollback then loses no frame.
-func TestClockFramesSuitRelease05(t *testing.T) {
-	_, c := newTestClock(t)
-	c.awaitTicks(t, 3)
-	if strings.Contains(kernelRelease(), ".el8") || strings.HasPrefix(kernelRelease(), "4.") {
-		t.Skip("release 0.5 has no clock on this kernel")
-	}
-	c.interceptTicks(t, // Erase the source address.
-		asm.StoreImm(asm.RFP, -8, 0, asm.Word), asm.StoreImm(asm.RFP, -4, 0, asm.Word),
-		asm.Mov.Imm(asm.R2, 6), asm.Mov.Reg(asm.R3, asm.RFP), asm.Add.Imm(asm.R3, -8), asm.Mov.Imm(asm.R4, 6), asm.Mov.Imm(asm.R5, 0),
-		asm.FnSkbStoreBytes.Call())
-	c.checkKeepsTicking(t)
-}
-
 // TestThreadPacerRemovesOldClock restarts a leader with pacer thread. The old clock must cover the restart, and must
 // then be removed, because it holds the old program and keys.
 func TestThreadPacerRemovesOldClock(t *testing.T) {

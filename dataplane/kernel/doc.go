@@ -28,8 +28,7 @@
 //
 // Keys are not pinned. Pins that belong together are created under a temporary name and then renamed, so a crash leaves
 // all of them or none. If the pinned maps have another layout, the registers are migrated by field name (layout.go).
-// older_releases.go handles what specific releases leave behind. A lock ensures that only one daemon uses a cluster's
-// pins. Detach removes everything.
+// A lock ensures that only one daemon uses a cluster's pins. Detach removes everything.
 //
 // # Attach modes
 //

@@ -68,6 +68,18 @@ type layoutRow struct {
 	Name         [52]byte
 }
 
+// hashedNodeStates is the number of values of enum rc_node_state that are part of the layout hash.
+const hashedNodeStates = 12
+
+// layoutValues returns the values of an enum that are part of the layout. No program reads a node's state, so a new
+// state must not cause a migration. The first states still count, so that the hash equals that of release 0.8.
+func layoutValues(t *btf.Enum) []btf.EnumValue {
+	if t.Name == "rc_node_state" {
+		return t.Values[:hashedNodeStates+1] // In that release, the last value is the number of states.
+	}
+	return t.Values
+}
+
 // fieldsOf returns the layout of a register's BTF type, without padding fields.
 func fieldsOf(t btf.Type) (plane.Layout, error) {
 	s, ok := btf.UnderlyingType(t).(*btf.Struct)
@@ -203,9 +215,6 @@ func pinnedRegisters(dir string, m *ebpf.Map, layout uint64) (registers, error) 
 			name, _, _ := bytes.Cut(row.Name[:], []byte{0})
 			r.fields[string(name)] = [2]uint32{row.Offset, row.Size}
 		}
-	}
-	if len(r.fields) == 0 && layout == firstReleaseLayout {
-		r.fields = firstReleaseFields
 	}
 	if len(r.fields) == 0 {
 		return r, fmt.Errorf(

@@ -101,36 +101,18 @@ func openAsService(t *testing.T, opt plane.Options) *Plane {
 	return openKernel(t, opt)
 }
 
-// TestFirstReleaseLayout checks that this build's register fields equal firstReleaseFields exactly if its layout hash
-// equals firstReleaseLayout.
-func TestFirstReleaseLayout(t *testing.T) {
-	k := &Plane{}
-	spec, err := k.spec(false)
-	must.Do(t, err)
-	fields, err := fieldsOf(spec.Maps[MapGroup].Value)
-	must.Do(t, err)
-	if same := maps.Equal(fields, firstReleaseFields); same != (layoutOf(spec) == firstReleaseLayout) {
-		t.Errorf("layout %#x has the fields\n%v, and layout %#x of release 0.1 has\n%v",
-			layoutOf(spec), fields, uint64(firstReleaseLayout), firstReleaseFields)
-	}
-}
-
-// TestUnknownLayoutIsRejected checks that registers without a pinned layout are read only if they come from release
-// 0.1.
+// TestUnknownLayoutIsRejected checks that registers without a pinned layout are refused.
 func TestUnknownLayoutIsRejected(t *testing.T) {
 	k := openTestKernel(t)
 	dir := planetest.PinDir(t)
 	must.Do(t, os.Mkdir(dir, 0o700))
 	m := k.maps.Group
-	if r, err := pinnedRegisters(dir, m, firstReleaseLayout); err != nil || !maps.Equal(r.fields, firstReleaseFields) {
-		t.Errorf("layout of release 0.1: %v, %v", r.fields, err)
-	}
-	if _, err := pinnedRegisters(dir, m, firstReleaseLayout+1); err == nil || !strings.Contains(err.Error(), "rollcall detach") {
-		t.Errorf("another: %v", err)
+	if _, err := pinnedRegisters(dir, m, 1); err == nil || !strings.Contains(err.Error(), "rollcall detach") {
+		t.Errorf("without a pinned layout: %v", err)
 	}
 	some := plane.Layout{"state": {4, 4}, "cluster": {8, 8}}
 	must.Do(t, pinLayout(dir, registers{k.maps.Tally, plane.Layout{"version": {0, 4}}}, registers{m, some}))
-	if r, err := pinnedRegisters(dir, m, firstReleaseLayout+1); err != nil || !maps.Equal(r.fields, some) {
+	if r, err := pinnedRegisters(dir, m, 1); err != nil || !maps.Equal(r.fields, some) {
 		t.Errorf("one of two pinned layouts: %v, %v", r.fields, err)
 	}
 }

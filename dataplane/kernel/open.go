@@ -145,9 +145,6 @@ func (k *Plane) adopt(old map[string]*ebpf.Map) error {
 	if k.record, err = old[mapRecord].Clone(); err != nil {
 		return fmt.Errorf("open %s: %w", mapRecord, err)
 	}
-	if k.record, err = widenRecord(k.record, k.report.About.PinDir); err != nil {
-		return err
-	}
 	if k.hooks, err = hooksOf(k.record); err != nil {
 		return err
 	}

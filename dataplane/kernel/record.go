@@ -92,8 +92,7 @@ func writeRecord(m *ebpf.Map, rail int, d attachRecord) error {
 	return nil
 }
 
-// mapNumbers is a pinned map that records the frameNumbers of the attached entry programs. Release 0.1 does not
-// create it.
+// mapNumbers is a pinned map that records the frameNumbers of the attached entry programs.
 const mapNumbers = "rc_numbers"
 
 // frameNumbers are the UDP port and the EtherType that identify frames. They are constants in the entry programs, so

@@ -27,8 +27,8 @@ type Binding struct {
 	subnet     netip.Prefix // subnet selects the device and its address. It is invalid if the rail names a device.
 	rank       addressRank  // rank rates the rail's first address. It is rankKnown if the options select that address.
 
-	// awaited is set while the rail is absent. It tries to create the rail's first binding. It is a pointer, because
-	// released programs may compare bindings.
+	// awaited is set while the rail is absent. It tries to create the rail's first binding. It is a pointer, so that
+	// bindings can be compared.
 	awaited *func() (Binding, error)
 	absence error // absence says why the rail was absent when BindRails ran.
 }

@@ -41,7 +41,6 @@ static __always_inline bool rc_send_routed(struct __sk_buff *skb, __u32 index, s
 
 	rc_set_mark(skb, RC_ROUTE_MARK + index);
 	failed = bpf_clone_redirect(skb, pace->tick, BPF_F_INGRESS);
-	skb->mark = 0;
 	rc_count(&pace->routed);
 	return !failed;
 }
