@@ -247,8 +247,8 @@ test-cloud-image: bpffs needs-cloud packages ## follow the guide to VMs with Deb
 test-reference-site: root packages bin/packages-$(PREVIOUS) ## run a site with Slurm in four VMs through an upgrade and power failures
 	$(call suite,reference-site,-timeout 2h -old-packages $(BIN)/packages-$(PREVIOUS) -packages $(BIN)/packages $(SITEFLAGS), \
 		$(DEBIAN13) mmdebstrap e2fsprogs gcc libmpich-dev --)
-test-upgrade: bpffs bin/release-$(PREVIOUS) bin/release-0.7 ## build the previous release from git, and upgrade a mixed cluster from it
-	$(call suite,upgrade,-released-daemon $(BIN)/release-$(PREVIOUS)/rollcalld)
+test-upgrade: bpffs bin/release-$(PREVIOUS) bin/release-0.6 ## build the previous release from git, and upgrade a mixed cluster from it
+	$(call suite,upgrade,-released-daemon $(BIN)/release-$(PREVIOUS)/rollcalld -refused-daemon $(BIN)/release-0.6/rollcalld)
 test-manual: bpffs ## follow the manual's procedures that take too long for CI, on one group and on several
 	$(call suite,manual)
 test-degraded: bpffs ## check that each kind of gray network fault is named in time

@@ -3,6 +3,7 @@ package e2e
 import (
 	"flag"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,9 +15,11 @@ import (
 
 var releasedDaemon = flag.String("released-daemon", "", "`path` of a release's rollcalld, for TestMixedReleases and BenchmarkStart")
 
+var refusedDaemon = flag.String("refused-daemon", "", "`path` of the rollcalld of release 0.6, for TestOldReleaseIsRefused")
+
 // Three groups whose nodes run a release and the current version form a cluster, whichever version most founders run.
-// Nodes of both versions rejoin after a crash and after a graceful departure, and rolling the cluster down, up and down
-// again removes no node.
+// Nodes of both versions rejoin after a crash and after a graceful departure, and rolling the cluster up removes
+// no node.
 func TestMixedReleases(t *testing.T) {
 	must.Suite(t, "upgrade")
 	for name, released := range map[string][]string{
@@ -37,19 +40,16 @@ func TestMixedReleases(t *testing.T) {
 				r.must(r.Boot(name))
 				r.agreed(r.Names()...)
 			}
-			for _, name := range []string{"n08", "n09"} { // The messages about a leaver need a conversion for a release.
+			for _, name := range []string{"n08", "n09"} {
 				n := r.named(name)
-				// Cluster.Leave sets UntilStart, which the two oldest releases reject.
 				r.must(n.Client().Do(r.waitContext(), publish.Order{Verb: publish.Leave}))
 				r.agreed(r.without(name)...)
 				r.eventually(n, name+" has left", func(d *publish.StatusDocument) bool { return d.Role == "left" })
 				r.must(n.Client().Do(r.waitContext(), publish.Order{Verb: publish.Join}))
 				r.agreed(r.Names()...)
 			}
-			r.rollTo(*releasedDaemon, r.Names()...)
 			r.rollTo(current(), r.Names()...)
 			r.waitForFounders("n01,n04,n07", r.Names()...)
-			r.rollTo(*releasedDaemon, r.Names()...)
 		})
 	}
 }
@@ -76,8 +76,8 @@ func TestMixedReleasesSurviveAPowerFailure(t *testing.T) {
 	r.waitForFounders("n01,n02,n03", r.Names()...)
 }
 
-// TestUpgradeWithAbsentHeads upgrades a cluster of which up to two of three head nodes are off, and rolls it back. The
-// absent ones then return with the release to an upgraded cluster, which must get the rule that any two suffice.
+// TestUpgradeWithAbsentHeads upgrades a cluster of which up to two of three head nodes are off. The absent ones
+// then return with the release to an upgraded cluster, which any two head nodes must be able to restart.
 func TestUpgradeWithAbsentHeads(t *testing.T) {
 	must.Suite(t, "upgrade")
 	for name, absent := range map[string][]string{"none": nil, "one": {"n02"}, "two": {"n02", "n03"}} {
@@ -93,21 +93,43 @@ func TestUpgradeWithAbsentHeads(t *testing.T) {
 				r.waitForAnchor(r.agreed(r.without(absent[:i+1]...)...))
 			}
 			running := r.without(absent...)
-			for _, daemon := range []string{current(), *releasedDaemon, current()} {
-				r.rollAmong(running, daemon, running...)
-			}
+			r.rollAmong(running, current(), running...)
 			r.must(r.Boot(absent...))
 			r.rollTo(current(), absent...)
 			r.waitForSeats()
 			for _, head := range r.Heads() {
 				r.waitForAnchorOn(head, r.agreed(r.Names()...))
 			}
-			for _, head := range []string{"n03", "n02", "n01"} { // In 0.7, the others would then wait for n01.
+			for _, head := range []string{"n03", "n02", "n01"} {
 				r.must(r.Leave(r.waitContext(), head))
 				time.Sleep(time.Second) // The remaining head nodes get time to record a smaller view.
 			}
 			r.must(r.Boot("n02", "n03"))
 			r.agreed(r.without("n01")...)
+		})
+	}
+}
+
+// TestOldReleaseIsRefused starts a node of release 0.6 in a current cluster, and a current node in a cluster of 0.6. The
+// node must stay out, and its status must name the remedy.
+func TestOldReleaseIsRefused(t *testing.T) {
+	must.Suite(t, "upgrade")
+	if *refusedDaemon == "" {
+		t.Fatal("the flag -refused-daemon is missing; run: make test-upgrade")
+	}
+	for name, old := range map[string][]string{"old node": {"n04"}, "old cluster": {"n01", "n02", "n03"}} {
+		t.Run(name, func(t *testing.T) {
+			r := build(t, cluster.Options{Nodes: 4, Interval: 200 * time.Millisecond})
+			for _, name := range old {
+				r.named(name).SetBinary(*refusedDaemon)
+			}
+			r.must(r.Start(r.Names()...))
+			r.agreed(r.without("n04")...)
+			r.await("the status of n04 names the remedy", func() bool {
+				status, _ := r.rollcall(r.named("n04"), "status")
+				return strings.Contains(status, "upgrade all nodes to 0.8 first")
+			})
+			r.agreed(r.without("n04")...)
 		})
 	}
 }

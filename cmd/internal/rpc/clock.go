@@ -11,7 +11,7 @@ type ClockReading struct {
 	Time time.Duration `json:"time_ns"`
 }
 
-// QueryClock reads a peer's clock. Releases up to 0.5 lack this query.
+// QueryClock reads a peer's clock.
 func (s *Sender) QueryClock(ctx context.Context, to string) (*ClockReading, error) {
 	return clockQuery.Send(ctx, s, to, None{})
 }

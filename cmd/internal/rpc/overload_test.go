@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -42,7 +41,12 @@ func releasedClient(t *testing.T, id *Identity, from string) *http.Client {
 }
 
 func postJoin(c *http.Client, address string) error {
-	answer, err := c.Post("https://"+address+Path, "application/json", strings.NewReader(join(hello("cn002"))))
+	r, err := http.NewRequest(http.MethodPost, "https://"+address+Path, strings.NewReader(join(hello("cn002"))))
+	if err != nil {
+		return err
+	}
+	r.Header.Set(inlineHeader, ownVersion)
+	answer, err := c.Do(r)
 	if err != nil {
 		return err
 	}
@@ -223,31 +227,22 @@ func TestHeardDestinationIsCalledImmediately(t *testing.T) {
 }
 
 func TestJoinIsAnsweredWithoutASecondConnection(t *testing.T) {
-	for _, inline := range []bool{true, false} {
-		t.Run(fmt.Sprint("inline=", inline), func(t *testing.T) {
-			k := key.Generate()
-			founder, node := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
-			founder.answers.Store(&protocol.Message{
-				Kind: protocol.MessageAnswer, Cluster: "tofu", From: hello("cn001").From, Answer: &protocol.Answer{Why: "wait"},
-			})
-			want := int64(1) // a released node must be called back
-			if inline {
-				node.Deliver, want = node.server.Deliver, 0
-			}
-			m := hello("cn002")
-			m.From.RPC = node.address
-			node.Send(protocol.Envelope{To: founder.address, Message: m})
-			if got := <-node.taken; got.Answer.Why != "wait" || node.accepted.Load() != want {
-				t.Errorf("got %+v over %d new connections, want %d", got.Answer, node.accepted.Load(), want)
-			}
-		})
+	k := key.Generate()
+	founder, node := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
+	founder.answers.Store(&protocol.Message{
+		Kind: protocol.MessageAnswer, Cluster: "tofu", From: hello("cn001").From, Answer: &protocol.Answer{Why: "wait"},
+	})
+	m := hello("cn002")
+	m.From.RPC = node.address
+	node.Send(protocol.Envelope{To: founder.address, Message: m})
+	if got := <-node.taken; got.Answer.Why != "wait" || node.accepted.Load() != 0 {
+		t.Errorf("got %+v over %d new connections, want none", got.Answer, node.accepted.Load())
 	}
 }
 
 func TestInlineAnswerIsChecked(t *testing.T) {
 	k := key.Generate()
 	founder, node := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
-	node.Deliver = node.server.Deliver
 	for name, change := range map[string]func(*protocol.Message){
 		"another sender":  func(m *protocol.Message) { m.From.Name = "cn003" },
 		"another cluster": func(m *protocol.Message) { m.Cluster = "miso" },

@@ -75,7 +75,7 @@ func newTestPeer(t testing.TB, k key.Key, name string) *testPeer {
 		}
 		return nil
 	}
-	e.server = s
+	e.server, e.Deliver = s, s.Deliver
 	go func() { done <- s.Serve(t.Context(), l) }()
 	t.Cleanup(func() { <-done; e.Close() })
 	return e

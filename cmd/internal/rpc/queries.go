@@ -140,11 +140,10 @@ type MemberTimes struct {
 	View   []byte  `json:"view"` // the view, in the format of view.Parse
 	Joined []int64 `json:"came"` // the join time of each member of View
 	Gone   []Gone  `json:"gone"`
-	// Presumed lists the nodes that were only found missing after the cluster was away. They are not in Gone, because
-	// releases up to 0.7 would report them as failed while they boot.
+	// Presumed lists the nodes that were only found missing after the cluster was away. They are not in Gone.
 	Presumed []Presumption `json:"presumed,omitempty"`
 
-	// Provisional is set if the sender is still catching up itself; see survey.CatchUp. Releases up to 0.7 never set it.
+	// Provisional is set if the sender is still catching up itself; see survey.CatchUp.
 	Provisional bool `json:"provisional,omitempty"`
 }
 
@@ -179,7 +178,7 @@ const AnnouncementsPath = "/rpc/v1/expected"
 const announcementsMax = 4 << 20
 
 // announcedHeader is set on every response. It holds the time of the newest announcement that the server knows, in Unix
-// milliseconds, or 0 if there is none. Release 0.1 does not send it.
+// milliseconds, or 0 if there is none.
 const announcedHeader = "Rollcall-Expected"
 
 // Announcements holds all maintenance announcements that a daemon knows.
@@ -187,14 +186,13 @@ type Announcements struct {
 	LastAnnounced time.Time      `json:"heard"` // the time of the newest announcement
 	Down          []Announcement `json:"said"`
 
-	// Outages are the announced network outages. They have a list of their own, because release 0.3 would interpret
-	// entries of Down as nodes that are down.
+	// Outages are the announced network outages.
 	Outages []Announcement `json:"outages,omitempty"`
 
 	// Findings are the acknowledged findings. Their IDs take the place of the names of nodes.
 	Findings []Announcement `json:"findings,omitempty"`
 
-	// Provisional is set if the sender is still catching up itself; see survey.CatchUp. Releases up to 0.7 never set it.
+	// Provisional is set if the sender is still catching up itself; see survey.CatchUp.
 	Provisional bool `json:"provisional,omitempty"`
 }
 

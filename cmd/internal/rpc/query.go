@@ -118,7 +118,7 @@ func roundTrip[D any](s *Sender, r request) (*D, error) {
 	to := r.URL.Host
 	if response.StatusCode != http.StatusOK {
 		why, _ := io.ReadAll(io.LimitReader(response.Body, errorTextMax))
-		return nil, &statusError{response.StatusCode, fmt.Sprintf("query %s: %s: %s", to, response.Status, bytes.TrimSpace(why))}
+		return nil, fmt.Errorf("query %s: %s: %s", to, response.Status, bytes.TrimSpace(why))
 	}
 	d := new(D)
 	if err := json.NewDecoder(response.Body).Decode(d); err != nil {
@@ -144,21 +144,7 @@ func (s *Sender) Upgrade(r *http.Request) (io.ReadWriteCloser, error) {
 		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
 	why, _ := io.ReadAll(io.LimitReader(response.Body, errorTextMax))
-	return nil, &statusError{response.StatusCode, string(bytes.TrimSpace(why))}
-}
-
-// statusError is a response with an unexpected status.
-type statusError struct {
-	status int
-	text   string
-}
-
-func (e *statusError) Error() string { return e.text }
-
-// IsNotFound reports whether a peer answered a query with status 404, as a release does if it lacks the path.
-func IsNotFound(err error) bool {
-	var e *statusError
-	return errors.As(err, &e) && e.status == http.StatusNotFound
+	return nil, errors.New(string(bytes.TrimSpace(why)))
 }
 
 // authenticated wraps serve so that it rejects clients without a current cluster key.

@@ -152,6 +152,11 @@ func (s *Server) serveMessage(w http.ResponseWriter, r *http.Request) (code int,
 	case m.From.Name != peer:
 		return http.StatusForbidden, fmt.Errorf("the message is from %s, but the certificate belongs to %s", m.From.Name, peer)
 	}
+	if m.Kind == protocol.MessageJoin {
+		if err := checkVersion(r.Header.Get(inlineHeader)); err != nil {
+			return http.StatusBadRequest, err // Old daemons show the text of this status to the operator.
+		}
+	}
 	s.setUnreachedHeader(w, m.From.RPC)
 	if !Deferrable(&m) {
 		s.promote(r)

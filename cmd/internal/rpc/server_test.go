@@ -248,6 +248,7 @@ func TestBusyServerReturnsUnavailable(t *testing.T) {
 	id := identity(t, k, "tofu", "cn002")
 	s := &Server{Cluster: "tofu", Identity: id, Deliver: func(protocol.Message, func()) error { return errors.New("try again") }, Log: zerolog.Nop()}
 	r := httptest.NewRequest("POST", Path, bytes.NewReader([]byte(join(hello("cn002")))))
+	r.Header.Set(inlineHeader, ownVersion)
 	r.TLS = verified(t, id)
 	w := httptest.NewRecorder()
 	s.Handler().ServeHTTP(w, r)
@@ -295,6 +296,7 @@ func FuzzMessage(f *testing.F) {
 		var took *protocol.Message
 		s := &Server{Cluster: "tofu", Identity: id, Deliver: func(m protocol.Message, _ func()) error { took = &m; return nil }, Log: zerolog.Nop()}
 		r := httptest.NewRequest("POST", Path, bytes.NewReader(body))
+		r.Header.Set(inlineHeader, ownVersion)
 		r.TLS = peer
 		w := httptest.NewRecorder()
 		s.Handler().ServeHTTP(w, r)
@@ -339,6 +341,7 @@ func do(c *tls.Config, method, url string, body any) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	r.Header.Set(inlineHeader, ownVersion)
 	client := http.Client{Transport: &http.Transport{TLSClientConfig: c, DisableKeepAlives: true}, Timeout: time.Minute}
 	answer, err := client.Do(r)
 	if err == nil {

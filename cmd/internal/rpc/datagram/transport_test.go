@@ -30,7 +30,7 @@ type node struct {
 	*Transport
 	peer      *rules.Peer
 	delivered []*protocol.Message
-	isDeaf    bool // isDeaf is set if the node drops all datagrams, like an older release or a firewall.
+	isDeaf    bool // isDeaf is set if the node drops all datagrams, as a firewall does.
 	isQueued  bool // isQueued is the result of Config.IsQueued.
 }
 
@@ -133,11 +133,11 @@ func TestEpochArrivesOnceOnConfirmedPath(t *testing.T) {
 
 func TestNodeThatDatagramsDoNotReachUsesRPCs(t *testing.T) {
 	for name, breakPath := range map[string]func(w *network, leader, a *node){
-		"older release or firewall": func(_ *network, _, a *node) { a.isDeaf = true },
-		"no way back":               func(_ *network, leader, _ *node) { leader.isDeaf = true },
-		"small MTU":                 func(w *network, _, _ *node) { w.mtu = plane.DatagramMax - 1 },
-		"other key":                 func(_ *network, _, a *node) { a.UseKeys(key.Ring{key.Generate()}) },
-		"other cluster":             func(w *network, _, a *node) { w.start(a, "other") },
+		"firewall":      func(_ *network, _, a *node) { a.isDeaf = true },
+		"no way back":   func(_ *network, leader, _ *node) { leader.isDeaf = true },
+		"small MTU":     func(w *network, _, _ *node) { w.mtu = plane.DatagramMax - 1 },
+		"other key":     func(_ *network, _, a *node) { a.UseKeys(key.Ring{key.Generate()}) },
+		"other cluster": func(w *network, _, a *node) { w.start(a, "other") },
 	} {
 		for _, wasConfirmed := range []bool{false, true} {
 			w, leader, a, _ := newNetwork(t)
