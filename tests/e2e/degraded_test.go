@@ -415,30 +415,22 @@ func TestMaintenanceIsNoFault(t *testing.T) {
 	r.checkOnlyFindings()
 }
 
-// TestReleasedDaemonsAreNotDegraded checks that daemons which answer no pings cause no finding, whether they ran a
-// release from the start or were downgraded. A real fault must still be named between them.
+// TestReleasedDaemonsAreNotDegraded checks that a cluster that mixes two releases has no finding, and that a real fault
+// is still named.
 func TestReleasedDaemonsAreNotDegraded(t *testing.T) {
 	must.Suite(t, "upgrade")
 	r := build(t, cluster.Options{Groups: 3, PerGroup: 5, Interval: defaultInterval})
-	var released, downgraded []string
+	var released []string
 	for _, g := range r.Groups() {
-		released, downgraded = append(released, g[4]), append(downgraded, g[3])
+		released = append(released, g[0], g[4])
 	}
-	useRelease := func(names []string) {
-		for _, name := range names {
-			n := r.named(name)
-			n.SetBinary(*releasedDaemon)
-		}
+	for _, name := range released {
+		r.named(name).SetBinary(*releasedDaemon)
 	}
-	useRelease(released)
 	r.startAll()
 	began := plane.Now()
 	time.Sleep(quietSpan)
-	useRelease(downgraded)
-	r.restart(false, downgraded...)
-	time.Sleep(quietSpan)
-	current := r.without(slices.Concat(released, downgraded)...)
-	r.awaitFindings("", current...)
+	r.awaitFindings("", r.Names()...)
 	r.checkOnlyFindings()
 	for _, name := range released {
 		if bad := r.frameCounts()[name][rules.ReasonBadTag.String()]; bad != 0 {
@@ -448,7 +440,7 @@ func TestReleasedDaemonsAreNotDegraded(t *testing.T) {
 
 	victim := r.Groups()[2][2]
 	r.must(r.Network().Change(dropLarge, victim))
-	r.awaitFindings("node "+victim+" mtu", current...)
+	r.awaitFindings("node "+victim+" mtu", r.Names()...)
 	r.checkOnlyFindings("node " + victim + " mtu")
 	r.checkNoRemovals(began)
 }

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bytes"
-	"flag"
 	"maps"
 	"os"
 	"testing"
@@ -11,27 +10,19 @@ import (
 	"rollcall/tests/lab/cluster"
 )
 
-var socketRelease = flag.String("socket-release", "", "rollcalld of release 0.3, with which TestNodesChangePlaneInPlace starts and ends")
-
 // Nodes on devices without Ethernet headers move from the socket to the kernel and back, one after the other, and keep
 // their incarnations. The timeout of 5 s leaves a daemon time to restart on a busy host.
 func TestNodesChangePlaneInPlace(t *testing.T) {
 	t.Parallel()
 	r := build(t, cluster.Options{Nodes: 3, Attach: "socket", Interval: 500 * time.Millisecond, Rounds: 10})
 	r.useTunDevices()
-	current := r.Nodes()[0].Binary()
-	type step struct{ daemon, attach, plane string }
-	steps := []step{{current, "socket", "socket"}, {current, "auto", "kernel"}, {current, "socket", "socket"}}
-	if *socketRelease != "" {
-		steps[0] = step{*socketRelease, "auto", "socket"}
-		steps = append(steps, steps[0])
-	}
+	type step struct{ attach, plane string }
+	steps := []step{{"socket", "socket"}, {"auto", "kernel"}, {"socket", "socket"}}
 	attach := "socket"
 	prepare := func(n *cluster.Node, s step) {
 		config, err := os.ReadFile(n.Config())
 		r.must(err)
 		r.must(os.WriteFile(n.Config(), bytes.Replace(config, []byte(`= "`+attach+`"`), []byte(`= "`+s.attach+`"`), 1), 0))
-		n.SetBinary(s.daemon)
 	}
 	for _, n := range r.Nodes() {
 		prepare(n, steps[0])

@@ -24,8 +24,7 @@
 //   - wakeup: the notification of goroutines that wait for a change
 //   - window: the clock by which all daemons do their periodic work simultaneously
 //
-// Package rpc carries the messages between daemons. Functions that exist only for releases 0.1 to 0.4 are in the
-// compat.go files of history, statedir and rpc. Other files contain only single fields and conditions for them.
+// Package rpc carries the messages between daemons.
 //
 // The daemon owns the node's registers and its state_dir. It imports no part, and not the CLI.
 package daemon

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -39,9 +38,6 @@ func (s *Source) readmit(ctx context.Context, o publish.Order) error {
 	_, err := readmitQuery.ask(ctx, s, group, o.Node)
 	if err == nil {
 		return nil
-	}
-	if s.runsOlderRelease(group, err) {
-		err = errors.New("the daemons that answer for it run an older release")
 	}
 	return fmt.Errorf("ask %s to readmit %s: %w; run the command on a member of that group", s.label(group), o.Node, err)
 }

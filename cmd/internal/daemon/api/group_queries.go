@@ -160,7 +160,6 @@ func (s *Source) knowsAllLeaders() bool {
 type groupStates struct {
 	Members    []publish.Member `json:"members"`    // Members lists the nodes in the states that only their groups know.
 	Unanswered []uint16         `json:"unanswered"` // Unanswered lists the groups that did not answer, in order.
-	Older      []uint16         `json:"older"`      // Older lists those of them for which an older release was reached.
 
 	asked []uint16 // asked lists the groups that were in this daemon's view when it asked, in order.
 }
@@ -210,18 +209,8 @@ func (s *Source) recentStates() *groupStates {
 	return s.cache.states
 }
 
-// runsOlderRelease reports whether a query to a group has failed with err because it reached a release that lacks it.
-// A relay does not pass that cause on, but includes it in the states of the groups.
-func (s *Source) runsOlderRelease(group uint16, err error) bool {
-	if rpc.IsNotFound(err) {
-		return true
-	}
-	return !s.knowsAllLeaders() && s.HasValidView() && slices.Contains(s.recentStates().Older, group)
-}
-
 // collectStates asks all groups of the installed view simultaneously.
 func (s *Source) collectStates(ctx context.Context) *groupStates {
-	isRelayOlder := false
 	if !s.knowsAllLeaders() {
 		states, err := survey.FastestAnswer(ctx, s.Upstream(), throughRelay(statesTimeout),
 			func(ctx context.Context, relay rules.Peer) (*groupStates, error) {
@@ -230,18 +219,16 @@ func (s *Source) collectStates(ctx context.Context) *groupStates {
 		if err == nil {
 			return states
 		}
-		isRelayOlder = rpc.IsNotFound(err)
 	}
 	groups := snapshot.Leaves(s.Installed().Cluster.Top)
 	answers := make([]*[]publish.Member, len(groups))
-	errs := make([]error, len(groups))
 	var asked sync.WaitGroup
 	for i, g := range groups {
 		asked.Go(func() {
 			if s.knowsAllLeaders() {
-				answers[i], errs[i] = statesQuery.askDirectly(ctx, s, g.Number, "")
+				answers[i], _ = statesQuery.askDirectly(ctx, s, g.Number, "")
 			} else { // The time is over, and this node knows only its own group.
-				answers[i], errs[i] = statesQuery.answerHere(ctx, s, subject{group: g.Number})
+				answers[i], _ = statesQuery.answerHere(ctx, s, subject{group: g.Number})
 			}
 		})
 	}
@@ -249,9 +236,6 @@ func (s *Source) collectStates(ctx context.Context) *groupStates {
 	states := &groupStates{}
 	for i, answer := range answers {
 		if answer == nil {
-			if isRelayOlder || rpc.IsNotFound(errs[i]) {
-				states.Older = append(states.Older, groups[i].Number)
-			}
 			states.Unanswered = append(states.Unanswered, groups[i].Number)
 			states.Members = append(states.Members, s.suspectsIn(groups[i])...)
 		} else {

@@ -78,7 +78,6 @@ func (q *inquiry) View() publish.Document {
 	d.UnansweredGroups = slices.Concat(states.Unanswered, states.unasked(q.daemon.groupsInView()))
 	slices.Sort(d.UnansweredGroups)
 	d.UnansweredGroups = slices.Compact(d.UnansweredGroups)
-	d.OlderGroups = states.Older
 	if len(states.Members) == 0 {
 		return d
 	}
@@ -132,7 +131,7 @@ func (q *inquiry) Group(ctx context.Context, nameOrNumber string) (publish.Group
 	report, err := slotsQuery.ask(ctx, q.daemon, d.Group, "")
 	if err != nil {
 		q.copyStates(d.Group, d.Members)
-		d.Unanswered, d.Older = true, q.daemon.runsOlderRelease(d.Group, err)
+		d.Unanswered = true
 		return d, nil
 	}
 	for i := range report.Members { // The leader may have started too late to know when a member joined.
@@ -169,7 +168,7 @@ func (q *inquiry) Node(ctx context.Context, name string) (publish.NodeDocument, 
 		entries := []publish.GroupEntry{d.GroupEntry}
 		q.copyStates(d.Group, entries)
 		d.GroupEntry = entries[0]
-		d.Unanswered, d.Older = true, q.daemon.runsOlderRelease(d.Group, err)
+		d.Unanswered = true
 		return d, true
 	}
 	m := publish.Member{Group: d.Group, State: d.State, Since: d.Since}

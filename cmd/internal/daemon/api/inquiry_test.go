@@ -170,11 +170,11 @@ func (s *site) clientOf(source *Source) *publish.Client {
 // exceptions is what a view says beyond the agreed members.
 type exceptions struct {
 	Stale, Quarantined []string
-	Unanswered, Older  []uint16
+	Unanswered         []uint16
 }
 
 func exceptionsIn(d *publish.Document) exceptions {
-	return exceptions{d.Names(view.Stale), d.Names(view.Quarantined), d.UnansweredGroups, d.OlderGroups}
+	return exceptions{d.Names(view.Stale), d.Names(view.Quarantined), d.UnansweredGroups}
 }
 
 // expectView asks a daemon until it reports the wanted exceptions. A busy computer can make any group miss its time.
@@ -230,28 +230,6 @@ func TestSilentGroupIsNamed(t *testing.T) {
 	err := head.Do(t.Context(), publish.Order{Verb: publish.Readmit, Node: "g2n3"})
 	if err == nil || !strings.Contains(err.Error(), "ask group2 to readmit g2n3") {
 		t.Errorf("readmit returned %v", err)
-	}
-}
-
-// The leader of group 2 lacks the routes, as in release 0.7. The second node must ask through a relay.
-func TestOlderGroupIsNamed(t *testing.T) {
-	s := newSite(t, 2, 4)
-	identity, err := rpc.NewIdentity(s.keys, "tofu", "g2n0")
-	must.Do(t, err)
-	s.serve(s.listeners["g2n0"], &rpc.Server{Cluster: "tofu", Identity: identity, Log: zerolog.Nop()}, nil)
-	s.start(1, 0)
-	for _, source := range []*Source{s.start(0, 0), s.start(1, 2)} {
-		expectView(t, source, exceptions{Stale: []string{"g1n1"}, Quarantined: []string{"g1n3"}, Unanswered: []uint16{2}, Older: []uint16{2}})
-		asking := source.Inquiring(t.Context())
-		n, _ := asking.Node(t.Context(), "g2n1")
-		g, err := asking.Group(t.Context(), "2")
-		must.Do(t, err)
-		refusal := source.Do(t.Context(), publish.Order{Verb: publish.Readmit, Node: "g2n3"})
-		want := []any{true, true, []uint16{2},
-			"ask group2 to readmit g2n3: the daemons that answer for it run an older release; run the command on a member of that group"}
-		if diff := cmp.Diff(want, []any{n.Older, g.Older, asking.Tree(t.Context()).OlderGroups, fmt.Sprint(refusal)}); diff != "" {
-			t.Errorf("the node, the group, the tree and readmit on %s differ (-want +got):\n%s", source.Config.Node, diff)
-		}
 	}
 }
 

@@ -28,7 +28,7 @@ func NodeThatLeft(dir string, at time.Time) string {
 	return ""
 }
 
-// A root or a group's leader that runs a release does not pass on which nodes left gracefully. Nodes of other groups
+// The message that says which nodes left gracefully can be lost on its way through a group's leader or the root. Nodes
 // then learn it from the events for epochs, which they fetch when a client reads a view with missing nodes.
 
 // leftGracefully reports for each removed node whether its newest event says that it left gracefully.

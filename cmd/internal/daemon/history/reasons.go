@@ -29,7 +29,7 @@ import (
 const (
 	explainMax     = 64              // the number of epochs that one call of Explain completes, newest first
 	explainTimeout = 2 * time.Second // the time limit for one call of Explain
-	explainTries   = 2               // the attempts per epoch, because an older release may never answer
+	explainTries   = 2               // the attempts per epoch, because a peer may never answer
 )
 
 // isMultiGroupEpoch reports whether e records an epoch of a cluster with several groups.

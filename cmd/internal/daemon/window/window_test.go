@@ -133,9 +133,9 @@ func TestClockSpreadsOnceForEachRoot(t *testing.T) {
 
 func TestUselessAnswersAreIgnoredAndRarelyRetried(t *testing.T) {
 	for name, spoil := range map[string]func(*tree){
-		"late":          func(tr *tree) { tr.delay = roundTripMax + ms },
-		"free clock":    func(tr *tree) { tr.nodes["root"].clock.isFree = true },
-		"older release": func(tr *tree) { tr.failure = errors.New("404") },
+		"late":         func(tr *tree) { tr.delay = roundTripMax + ms },
+		"free clock":   func(tr *tree) { tr.nodes["root"].clock.isFree = true },
+		"failed query": func(tr *tree) { tr.failure = errors.New("404") },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			tr := newTree(t.Context())

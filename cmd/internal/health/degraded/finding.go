@@ -53,7 +53,7 @@ type Symptom struct {
 	// Failing is a hostlist of the nodes of a group that fail the same check. A long list is cut off.
 	Failing string `json:"failing,omitempty"`
 	// Lasting is true for a failed check that must not expire, because its node and its leader repeat a withdrawal until
-	// it has taken effect. A daemon of 0.5 does not repeat it for that long, and drops this field from every message.
+	// it has taken effect.
 	Lasting bool `json:"lasting,omitempty"`
 }
 

@@ -78,7 +78,7 @@ func (m *Machine) renewMissingReports() {
 }
 
 // resetRejoinedReports stores an empty report for each member that has rejoined while the verdict lists its check.
-// Otherwise the leader would repeat a finding of the previous incarnation, which a daemon of 0.5 never withdraws.
+// Otherwise the leader would repeat a finding of the previous incarnation.
 func (m *Machine) resetRejoinedReports() {
 	if m.roster.own == nil {
 		return

@@ -76,7 +76,7 @@ type Outcome uint8
 
 // These are the outcomes.
 const (
-	// Skipped means that the ping is no evidence. For example, the peer lacks the rail or runs an older release, or this
+	// Skipped means that the ping is no evidence. For example, the peer lacks the rail or the signing key, or this
 	// host could not send the request or dropped the reply.
 	Skipped Outcome = iota
 	// Answered means that the reply arrived.

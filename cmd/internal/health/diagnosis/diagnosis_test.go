@@ -143,7 +143,7 @@ func TestQueryAboutNewPeerOmitsAnsweringPeers(t *testing.T) {
 			t.Errorf("the query about the new peer covered the slots %v, want only those of the silent and the new peer", leaders.last.Slots)
 		}
 		if ping(d, "b1", false, time.Minute); leaders.last.Slots != rules.Of(0, 1, 2) {
-			t.Errorf("the query about the silent peer covered the slots %v, want all, because the group may be downgraded", leaders.last.Slots)
+			t.Errorf("the query about the silent peer covered the slots %v, want all, because the group may have another key", leaders.last.Slots)
 		}
 	})
 }
@@ -212,7 +212,7 @@ func TestReleasedPeerLosesNoPingUntilItIsUpgraded(t *testing.T) {
 	})
 }
 
-func TestDowngradedPeerStopsLosingPings(t *testing.T) {
+func TestUnlistedPeerStopsLosingPings(t *testing.T) {
 	forNearAndFarPeer(t, func(t *testing.T, d *directory, leaders *fakeLeaders, name string) {
 		ping(d, name, false, time.Hour) // An earlier fault has raised the delay between queries.
 		ping(d, name, true, time.Minute)
@@ -386,14 +386,14 @@ func TestQueriesFollowTheHierarchy(t *testing.T) {
 
 func TestLeaderListsOnlyMembersThatAnswer(t *testing.T) {
 	for name, change := range map[string]func(*snapshot.Host){
-		"release":     func(h *snapshot.Host) { h.Members[1].AnswersPings = false },
-		"another key": func(h *snapshot.Host) { h.Members[1].Keys = rules.KeyIDs{testKey + 1} },
-		"paused VM":   func(h *snapshot.Host) { h.Status.Group.States[2] = view.Frozen },
+		"no reply yet": func(h *snapshot.Host) { h.Members[1].EchoAt = 0 },
+		"another key":  func(h *snapshot.Host) { h.Members[1].Keys = rules.KeyIDs{testKey + 1} },
+		"paused VM":    func(h *snapshot.Host) { h.Status.Group.States[2] = view.Frozen },
 	} {
 		state := newState("a0")
 		state.Now = func() rules.Time { return rules.Time(time.Minute) }
 		for slot := range uint16(2) {
-			state.Host().Members = append(state.Host().Members, snapshot.Member{Slot: slot + 1, AnswersPings: true, Keys: rules.KeyIDs{0, testKey}})
+			state.Host().Members = append(state.Host().Members, snapshot.Member{Slot: slot + 1, EchoAt: 1, Keys: rules.KeyIDs{0, testKey}})
 		}
 		refresh := func(context.Context) error { change(state.Host()); return nil }
 		s := &Service{refreshing: make(chan struct{}, 1), Options: Options{State: state, Refresh: refresh}}

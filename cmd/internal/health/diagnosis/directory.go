@@ -14,7 +14,7 @@ import (
 
 const (
 	// silentAfter is the number of consecutive lost pings after which the directory checks that the peer still answers
-	// pings at all. The peer may have been downgraded or paused, or may lack a new key.
+	// pings at all. The peer may have been paused, or may lack a new key.
 	silentAfter = 4
 	// A query is repeated after retryMin at first. The delay doubles up to retryMax while the peer stays silent.
 	retryMin = 2 * time.Second
@@ -186,7 +186,7 @@ func (d *directory) find(ctx context.Context, name string) (*rules.Peer, error) 
 			return nil, fmt.Errorf("find %s: %w", name, err)
 		}
 		if peer = d.peerOf(id); peer.RPC == "" {
-			return nil, fmt.Errorf("find %s: its leader does not list it, so it may run release 0.4 or older", name)
+			return nil, fmt.Errorf("find %s: its leader does not list it among the members that answer pings", name)
 		}
 	}
 	return &peer, nil

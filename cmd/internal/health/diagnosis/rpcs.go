@@ -30,7 +30,7 @@ func routes(deliver func(*degraded.Message) error, targets queryFunc) []rpc.Rout
 }
 
 // messagePath is the path to which the messages of package degraded are posted. They bypass the event loop and the
-// protocol's queues. Releases up to 0.4 lack this path.
+// protocol's queues.
 const messagePath = "/rpc/v1/degraded"
 
 // The two ends of messagePath have different arguments, because the courier encodes a message once for all peers.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/daemon/snapshot"
-	"rollcall/cmd/internal/rpc"
 	"rollcall/control/rules"
 	"rollcall/view"
 )
@@ -46,7 +45,7 @@ func (s *Service) Targets(ctx context.Context, q TargetQuery) ([]rules.Peer, err
 		var peers []rules.Peer
 		peers, err = s.Transport.QueryTargets(limit, daemon.RPC, q)
 		cancel()
-		if err == nil || i == 0 && rpc.IsNotFound(err) { // A released leader cannot confirm any member.
+		if err == nil {
 			return peers, nil
 		}
 	}
@@ -116,6 +115,6 @@ func answersPings(leader *snapshot.Host, slot uint16, key uint32) bool {
 		return slices.Contains(leader.Register.Keys[:], key)
 	}
 	i := slices.IndexFunc(leader.Members, func(m snapshot.Member) bool { return m.Slot == slot })
-	return i >= 0 && leader.Members[i].AnswersPings && slices.Contains(leader.Members[i].Keys[:], key) &&
+	return i >= 0 && leader.Members[i].EchoAt != 0 && slices.Contains(leader.Members[i].Keys[:], key) &&
 		leader.Status.Group.States[slot] != view.Frozen
 }

@@ -3,7 +3,6 @@ package hosting
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -117,11 +116,7 @@ func (c rpcClient) askConsole(ctx context.Context, to, vm string) (io.ReadWriteC
 		return nil, fmt.Errorf("query %s: %w", to, err)
 	}
 	publish.AskForConsole(r)
-	console, err := c.sender.Upgrade(r)
-	if rpc.IsNotFound(err) {
-		return nil, errors.New("the rollcalld on the VM's host is too old to relay consoles")
-	}
-	return console, err
+	return c.sender.Upgrade(r)
 }
 
 // AskDisks implements RemoteDisks.

@@ -130,10 +130,10 @@ func TestUnprobedRootKeepsOnlyFailedChecks(t *testing.T) {
 		shape  shape
 		change func(*node)
 	}{
-		"groups of one":  {shape{8, 1, 1}, func(*node) {}},
-		"probes are off": {racks, func(n *node) { n.machine.Reconfigure(degraded.Config{Grace: view.DefaultGracePeriod}) }},
-		"members of 0.5": {racks, func(n *node) { n.unprobing = n.index > 0 }},
-		"members of 0.4": {racks, func(n *node) { n.unprobing, n.old = n.index > 0, n.index > 0 }},
+		"groups of one":    {shape{8, 1, 1}, func(*node) {}},
+		"probes are off":   {racks, func(n *node) { n.machine.Reconfigure(degraded.Config{Grace: view.DefaultGracePeriod}) }},
+		"members of 0.5":   {racks, func(n *node) { n.unprobing = n.index > 0 }},
+		"unlisted members": {racks, func(n *node) { n.unprobing, n.unlisted = n.index > 0, n.index > 0 }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(c.shape, 1)

@@ -174,12 +174,12 @@ func TestPausedDaemonsJoinNoStalls(t *testing.T) {
 	}
 }
 
-// TestOlderReleasesAreSkipped runs half of each group on a release that answers no ping and no message.
-func TestOlderReleasesAreSkipped(t *testing.T) {
+// TestUnlistedNodesAreSkipped lets half of each group answer no ping and no message, as their leaders report.
+func TestUnlistedNodesAreSkipped(t *testing.T) {
 	w := newWorld(shape{3, 8, 1}, 1)
 	for _, n := range w.nodes {
 		if n.Slot%2 == 1 {
-			n.old, n.machine = true, nil
+			n.unlisted, n.machine = true, nil
 		}
 	}
 	w.run(time.Minute)

@@ -151,7 +151,7 @@ func TestFindingOfLeaderWithoutTCPOutlastsChanges(t *testing.T) {
 		"a witness crashes":  func(w *world) { w.disconnect(time.Minute, true, w.nodes[7]) },
 		"a witness restarts": func(w *world) { w.start(w.nodes[7], true) },
 		"the root crashes":   func(w *world) { w.disconnect(time.Minute, true, w.nodes[0]) },
-		"another node leads": func(w *world) { w.nodes[4].old = true; w.publish(); w.nodes[4].old = false },
+		"another node leads": func(w *world) { w.nodes[4].unlisted = true; w.publish(); w.nodes[4].unlisted = false },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(racks, 1)

@@ -41,7 +41,7 @@ type node struct {
 	machine     *degraded.Machine // machine is nil while the daemon is not running.
 	inView      bool
 	silent      bool   // silent is true while the host neither sends nor receives.
-	old         bool   // old is true for a node that runs a release without probes.
+	unlisted    bool   // unlisted is true for a node that answers no pings, and that its leader therefore does not list.
 	firewalled  bool   // firewalled is true while the host accepts no TCP connection.
 	unprobing   bool   // unprobing is true for a node that sends no TCP probes, as with 0.5.
 	forgetful   bool   // forgetful is true for a node that neither sends nor reads the field Lasting, as with 0.5.
@@ -253,7 +253,7 @@ func (w *world) ping(n *node, p degraded.Ping) {
 		w.onProbe(n, peer)
 	}
 	switch {
-	case peer.old:
+	case peer.unlisted:
 		n.results = append(n.results, degraded.Result{ID: p.ID, Outcome: degraded.Skipped})
 	case w.random.Float64() < w.passes(packet{n, peer, int(p.Rail), int(p.Flow), p.Full}):
 		n.results = append(n.results, degraded.Result{ID: p.ID, Outcome: degraded.Answered})
@@ -386,7 +386,7 @@ func (w *world) publish() {
 		for _, n := range w.nodes[number*w.size:][:w.size] {
 			if n.inView && !n.isAwaited {
 				g.Members = append(g.Members, n.Identity)
-				if !n.isDegradedFor(n) && !n.old {
+				if !n.isDegradedFor(n) && !n.unlisted {
 					eligible = append(eligible, n.Name)
 				} else {
 					others = append(others, n.Name)
