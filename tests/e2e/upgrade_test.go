@@ -15,7 +15,7 @@ import (
 
 var releasedDaemon = flag.String("released-daemon", "", "`path` of a release's rollcalld, for TestMixedReleases and BenchmarkStart")
 
-var refusedDaemon = flag.String("refused-daemon", "", "`path` of the rollcalld of release 0.6, for TestOldReleaseIsRefused")
+var refusedDaemon = flag.String("refused-daemon", "", "`path` of the rollcalld of release 0.6")
 
 // Three groups whose nodes run a release and the current version form a cluster, whichever version most founders run.
 // Nodes of both versions rejoin after a crash and after a graceful departure, and rolling the cluster up removes
@@ -110,28 +110,38 @@ func TestUpgradeWithAbsentHeads(t *testing.T) {
 	}
 }
 
-// TestOldReleaseIsRefused starts a node of release 0.6 in a current cluster, and a current node in a cluster of 0.6. The
-// node must stay out, and its status must name the remedy.
+// TestOldReleaseIsRefused starts a node of release 0.6 in a current cluster. The node must stay out, and its status must
+// name the remedy.
 func TestOldReleaseIsRefused(t *testing.T) {
 	must.Suite(t, "upgrade")
+	r := startWithOldNodes(t, "n04")
+	r.awaitRemedyForOldRelease("n04")
+	r.agreed(r.without("n04")...)
+}
+
+// TestNodeInOldClusterNamesTheRemedy starts a current node in a cluster of release 0.6, whose leader admits it.
+func TestNodeInOldClusterNamesTheRemedy(t *testing.T) {
+	must.Suite(t, "upgrade")
+	startWithOldNodes(t, "n01", "n02", "n03").awaitRemedyForOldRelease("n04")
+}
+
+func startWithOldNodes(t *testing.T, names ...string) *rig {
 	if *refusedDaemon == "" {
 		t.Fatal("the flag -refused-daemon is missing; run: make test-upgrade")
 	}
-	for name, old := range map[string][]string{"old node": {"n04"}, "old cluster": {"n01", "n02", "n03"}} {
-		t.Run(name, func(t *testing.T) {
-			r := build(t, cluster.Options{Nodes: 4, Interval: 200 * time.Millisecond})
-			for _, name := range old {
-				r.named(name).SetBinary(*refusedDaemon)
-			}
-			r.must(r.Start(r.Names()...))
-			r.agreed(r.without("n04")...)
-			r.await("the status of n04 names the remedy", func() bool {
-				status, _ := r.rollcall(r.named("n04"), "status")
-				return strings.Contains(status, "upgrade all nodes to 0.8 first")
-			})
-			r.agreed(r.without("n04")...)
-		})
+	r := build(t, cluster.Options{Nodes: 4, Interval: 200 * time.Millisecond})
+	for _, name := range names {
+		r.named(name).SetBinary(*refusedDaemon)
 	}
+	r.must(r.Start(r.Names()...))
+	return r
+}
+
+func (r *rig) awaitRemedyForOldRelease(name string) {
+	r.await("the status of "+name+" names the remedy", func() bool {
+		status, _ := r.rollcall(r.named(name), "status")
+		return strings.Contains(status, "upgrade all nodes to 0.8 first")
+	})
 }
 
 func current() string { return labtest.Command("rollcalld") }
