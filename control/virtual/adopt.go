@@ -29,7 +29,7 @@ type Claim struct {
 }
 
 // NewAdoption returns the order with which a node adopts different VMs of one virtual cluster. The first claim supplies
-// the cluster's spec. The VMs travel in Order.Key, so that a root of release 0.7 can parse the order and refuse it.
+// the cluster's spec. The VMs travel in Order.Key.
 func NewAdoption(node string, claims []Claim) *Order {
 	all := &Table{Clusters: slices.Clone(claims[0].Excerpt.Clusters), Records: &Records{}}
 	c := &all.Clusters[0]

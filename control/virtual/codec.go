@@ -10,8 +10,8 @@ import (
 	"slices"
 )
 
-// The first byte of an encoded table is its format. Release 0.2 reads only formatBase, and releases up to 0.6 do not
-// read formatPacked, so a higher format is written only if the table needs it.
+// The first byte of an encoded table is its format. Each table has exactly one encoding, in the lowest format
+// that can hold it, because the hash of that encoding is part of the view.
 const (
 	formatBase     = 1
 	formatExtended = 2 // formatExtended adds the fields that appendExtension writes.
@@ -40,7 +40,7 @@ func Later(a, b []byte) bool {
 // Encode returns the canonical encoding of the table. Equal tables have equal encodings.
 func (t *Table) Encode() []byte {
 	format := byte(formatExtended)
-	if t.Plain() {
+	if t.fitsBaseFormat() {
 		format = formatBase
 	}
 	if b := t.encodeAs(format); len(b) <= unpackedMax {

@@ -15,7 +15,7 @@ import (
 // the fields that are not zero, and then those fields. Every value other than a host begins with one bit that tells
 // whether it differs from the last value of its field. If it does not, it is omitted.
 
-// unpackedMax is the size of the largest table that releases up to 0.6 accept. Only larger tables are packed.
+// unpackedMax is the size in bytes above which a table is packed.
 const unpackedMax = 256 << 10
 
 // These are the fields of a packedVM.

@@ -11,12 +11,10 @@ package virtual
 //	returned      source       any          no      N+1    OrderMoved from the destination, if the guest never ran there
 //	canceled      source       any          no      N      OrderStay while transferring, or the loss of the destination
 //
-// The state "handed over" is a migration in the opposite direction whose transfer is already complete. Release 0.3
-// therefore reads it, and applies the same failover to it. A root of that release ignores To and omits this state, so
-// the source then discards its copy as soon as the destination is the Host. It also advances Since in OrderStay.
+// The state "handed over" is a migration in the opposite direction whose transfer is already complete.
 //
-// N is even, so that the table alone shows whether a VM has been handed over. A root of release 0.3 may choose an
-// odd N. Such a migration is still safe, but a later root protects its transfer instead of its handover.
+// N is even, so that the table alone shows whether a VM has been handed over. A table that release 0.3 has stored
+// may have an odd N. Such a migration is still safe, but its transfer is protected instead of its handover.
 //
 // A copy must not continue if the VM has run elsewhere since the copy was paused (V7). A table shows that by Disk,
 // because every host that loses a VM without reporting OrderMoved is recorded there. This includes a destination that

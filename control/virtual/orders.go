@@ -88,7 +88,7 @@ type Order struct {
 	Key  string `json:"key,omitempty"`
 	Host string `json:"host,omitempty"`
 	// To is the name of a destination host. In an order that may create VMs, it is a hostlist of the names that unknown
-	// disks have. New VMs with these names get MarkUnusable. A leader of release 0.7 ignores that list.
+	// disks have. New VMs with these names get MarkUnusable.
 	To string `json:"to,omitempty"`
 
 	// Version lets Give ignore a delayed report from a host, such as one about an earlier run of a VM. Its meaning
@@ -101,11 +101,11 @@ type Order struct {
 	Why     string `json:"why,omitempty"`
 
 	// New VMs get addresses from Network, which the node that applies the order fills in. They get none of the
-	// addresses in Taken, which hosts use on their bridges. Release 0.2 rejects an order that contains Taken.
+	// addresses in Taken, which hosts use on their bridges.
 	Network Network      `json:"-"`
 	Taken   []netip.Addr `json:"taken,omitempty"`
 
-	Disk *DiskReport `json:"disk,omitempty"` // Releases up to 0.6 reject an order that contains Disk.
+	Disk *DiskReport `json:"disk,omitempty"`
 }
 
 // About returns keys for the objects that the order affects, so that the leader can keep a delayed duplicate from

@@ -8,9 +8,8 @@ import (
 	"strings"
 )
 
-// Releases 0.3 to 0.6 accept any sorted texts in Table.Away, and keep them in every table that they derive. The records
-// travel in that list, so that these releases can share a cluster with this one, and can read what it has stored. Each
-// entry is recordsPrefix, its own index as one byte, and the next part of the encoded records.
+// The records are stored as sorted texts in the encoded Table.Away. Each entry is recordsPrefix, its own index as one
+// byte, and the next part of the encoded records.
 //
 // The encoded records are the number of runs, the length of a bit string, that string, and the literals. The bit string
 // holds numbers in Elias gamma code. Each of its entries is a choice, the number of further runs plus one, and the

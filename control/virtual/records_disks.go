@@ -72,8 +72,7 @@ func (r *Record) isLeftBehind(c *Cluster, m *Machine) bool {
 	return isElsewhere && c.Image != "" && r.Disk.IsLocal()
 }
 
-// leaveDisk records that the VM runs without its local disk. It needs no report on the new disk, which a host of
-// release 0.6 never sends.
+// leaveDisk records that the VM runs without its local disk. It needs no report on the new disk.
 func (r *Record) leaveDisk() {
 	r.noteLoss(r.Disk.Serial)
 	r.Disk.Revision++

@@ -4,7 +4,7 @@ package virtual
 // The leader accepts such an OrderAway only if its own configuration agrees, because configurations differ while a new
 // one is being rolled out.
 //
-// NotNamed is an enumerated value of the wire format, although it looks like a message. Released leaders compare it
+// NotNamed is an enumerated value of the wire format, although it looks like a message. Leaders compare it
 // literally and store it in the table, so it must never be reworded. Failure.Reason returns the text to display.
 const NotNamed = "it is not among the hosts of [virtual] any more"
 

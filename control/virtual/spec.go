@@ -55,8 +55,7 @@ type Spec struct {
 	// waits until an operator submits an OrderAbandon. WaitForever keeps a VM with a shared disk waiting too.
 	Wait int `json:"wait_for_host,omitempty"`
 
-	// SSHKeys holds the public keys with which users can log in to the VMs, one on each line. Releases up to 0.7
-	// reject an order that contains it.
+	// SSHKeys holds the public keys with which users can log in to the VMs, one on each line.
 	SSHKeys string `json:"ssh_keys,omitempty"`
 }
 

@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// Spec.SSHKeys travels in the encoded Table.Away, as the records do (see records_codec.go), so releases up to 0.7 keep
-// it without reading it. Each entry is sshKeysPrefix, a hash of the cluster's name and secret key, and the SSH keys.
+// Spec.SSHKeys travels in the encoded Table.Away, as the records do (see records_codec.go). Each entry is
+// sshKeysPrefix, a hash of the cluster's name and secret key, and the SSH keys.
 //
-// If such a release deletes a cluster, its entry remains. The hash keeps a later cluster with the same name from
+// A table of release 0.7 can hold a deleted cluster's entry. The hash keeps a later cluster with the same name from
 // getting those keys. The entry stays in Table.Away until this release applies an order.
 
 // sshKeysPrefix sorts after recordsPrefix, and before any host name.

@@ -7,7 +7,7 @@ import (
 
 // A host that cannot use the shared storage gets no VMs with disks, but still gets other VMs. It reports this with an
 // OrderAway whose Host is StorageOf(host), and the end of the problem with an OrderBack for the same name. Table.Away
-// then lists that name. The table's encoding does not change, so released daemons store the entry and ignore it.
+// then lists that name.
 
 // storageSuffix cannot occur in the name of a node.
 const storageSuffix = "/storage"

@@ -197,8 +197,7 @@ func (f *Founder) askForVotes(n Node) {
 }
 
 // voteTimeout returns how long a proposer waits for votes before it asks again. The timeout is short if the proposer
-// has skipped FoundWait. Founders of older releases ignore proposals until their own FoundWait has passed, and must be
-// asked again soon after that.
+// has skipped FoundWait, so that one lost message does not cost the time that it has saved.
 func (f *Founder) voteTimeout(n Node) time.Duration {
 	if f.everyoneAnswered {
 		return PollInterval(n)
