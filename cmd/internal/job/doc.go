@@ -14,7 +14,7 @@
 //
 // # Adding an option
 //
-//  1. Add a field to Options in job.go, and its flag to jobCommand in cmd/internal/cli/job.go.
+//  1. Add a field to Options in job.go, and its flag to jobCommand in jobcli/run.go.
 //  2. Add the flag to Options.scriptFlags, so that it reaches the wrapper of a whole script. If all peers must have the
 //     same value, also add it to jobPlan.description.
 //  3. If the option changes a decision, add a field to policy.Config, and set it in applyLimits. Runners read any other
@@ -36,6 +36,7 @@
 //
 // # Packages
 //
+//	jobcli    the commands with their flags and help
 //	policy    the decisions, as a pure state machine
 //	loop      the event loop around that machine
 //	cluster   the connection to the local daemon
