@@ -73,7 +73,7 @@ check() { # arguments: the models
 	for model; do
 		case $model in
 		protocol) prove -DNODES=4 -DFOUNDERS=0; prove -DNODES=3 -DFOUNDERS=1 -DKEEP=1; catch_split ;;
-		hierarchy) prove; prove -DOLD=1 -DHOSTS=3 -DVIEWS=2 ;;
+		hierarchy) prove; prove -DHOSTS=3 -DVIEWS=2 ;;
 		lives)
 			prove; prove -DCOPIES; prove -DREPLACE; prove -DGROW
 			optimization=-O0 prove -DONE_HEAD; optimization=-O0 prove -DTWO_HEADS

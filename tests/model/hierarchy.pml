@@ -4,7 +4,8 @@
 // It relies on protocol.pml for consensus at both levels. A group's views and the epochs therefore each form one chain,
 // and a proposal is either decided or lost with its root's term. The model follows one group. Other groups only cause
 // epochs and withhold their reports. The seats need no state, because a new root may know any earlier epoch. Every
-// message that was ever sent may arrive at any time, and the root may grant any request for the slot.
+// message that was ever sent may arrive at any time, and the root may grant any request for the slot. The root may also
+// use a state from any host at any time, so safety does not rest on Children.Early.
 
 mtype = {
 	ComposeWithoutReport, // G2: A root that does not know the last epoch waits for no report.
@@ -12,26 +13,11 @@ mtype = {
 	ConfirmOnce,          // G2: A report that was confirmed under one root also counts for the next.
 	ForgetRemovedGroup,   // G2: A new root forgets the state of a group that has no slot.
 	PlaceWithoutEpoch,    // V2: A root that does not know the last epoch draws up a VM table.
-	// The remaining switches break the rules on which release 0.5 relies (see OLD).
-	UseEarlyState,        // G2: The root uses a state from a successor that does not have the slot.
-	UseEarlyIfUnknown,    // G2: A root that does not know the last epoch uses such a state to remove another group.
-	KeepLostStates,       // G2: A root that is elected again keeps the states of a proposal that was lost.
-	TrustNewHolder,       // G2: A new holder confirms its report although its group has not followed it.
-	ConfirmBeforeSlot,    // G2: A leader confirms its report before it has the slot.
-	SendUnreported,       // G2: A holder sends a state that its register does not report.
-	OfferSlotTwice,       // G2: The root offers the slot to a register that has had an offer before.
 	NoSwitch
 };
 
 #include "switches.pml"
 
-// OLD is 1 if the root or the group's leader runs release 0.5, for which a register confirms its report only once. That
-// is safe only if no register is offered the slot twice, which the model then assumes. If OLD is 0, the model leaves
-// out the rules for release 0.5, so that the search does not rely on them.
-#ifndef OLD
-#define OLD (broken(UseEarlyState) || broken(UseEarlyIfUnknown) || broken(KeepLostStates) || broken(TrustNewHolder) || \
-	broken(ConfirmBeforeSlot) || broken(SendUnreported) || broken(OfferSlotTwice))
-#endif
 #ifndef HOSTS
 #define HOSTS 2 // HOSTS is the number of hosts that may lead the group.
 #endif
@@ -44,8 +30,7 @@ mtype = {
 // Host is a host that leads the group, or has led it and may not know that it was replaced.
 typedef Host {
 	unsigned state : 2;     // state is the newest state that the host has sent. It may have sent all earlier ones too.
-	unsigned confirmed : 2; // confirmed is the state that its register at level 1 reports, or 0 if that does not count.
-	bit offered             // offered is set if OLD is, and a proposal has given the slot to that register.
+	unsigned confirmed : 2  // confirmed is the state that its register at level 1 reports, or 0 if that does not count.
 };
 Host host[HOSTS];
 byte leader;     // leader is the host that has the group's highest ballot.
@@ -102,11 +87,11 @@ inline elect() {
 	printf("a new root knows an epoch with view %d of the group\n", s);
 	if
 	:: stored = (inView || !broken(ForgetRemovedGroup) -> s : 0)
-	:: (!OLD || broken(KeepLostStates)) && stored > s -> printf("it is the previous root, and keeps view %d\n", stored)
+	:: stored > s -> printf("it is the previous root, and keeps view %d\n", stored)
 	fi;
 	lastKnown = s; gone = !inView && stored != 0; knowsEpoch = 0; report = 0;
 	for (s : 0 .. HOSTS - 1) { // State.ChildReport
-		host[s].confirmed = (OLD || broken(ConfirmOnce) -> host[s].confirmed : 0)
+		host[s].confirmed = (broken(ConfirmOnce) -> host[s].confirmed : 0)
 	}
 }
 
@@ -117,17 +102,15 @@ inline announce() {
 	printf("host %d leads the group with view %d\n", _pid, newest);
 	leader = _pid;
 	me.state = newest;
-	me.confirmed = (me.confirmed != 0 && !broken(SendUnreported) -> newest : me.confirmed)
+	me.confirmed = (me.confirmed != 0 -> newest : me.confirmed)
 }
 
-// mayConfirm reports whether a quorum of the group can follow this host now (representation.mark). If the slot is in
-// the anchor, a register has the slot as soon as it accepts the proposal that offers it (Register.learnDecided).
-#define mayConfirm (me.state != 0 && me.confirmed == 0 && (!OLD || me.offered || broken(ConfirmBeforeSlot)) && \
-	(leader == _pid || broken(ConfirmWithoutQuorum) || broken(TrustNewHolder)))
+// mayConfirm reports whether a quorum of the group can follow this host now (representation.mark).
+#define mayConfirm (me.state != 0 && me.confirmed == 0 && (leader == _pid || broken(ConfirmWithoutQuorum)))
 
 // Heartbeats go to the holder, or to a successor that the root is admitting.
 #define holds (holder == _pid && holderLives)
-#define mayAdmit (me.state != 0 && !holds && (!me.offered || broken(OfferSlotTwice)))
+#define mayAdmit (me.state != 0 && !holds)
 #define getsHeartbeats (holds || inView && mayAdmit)
 
 // admit proposes an epoch that gives the slot to this host, with a state that the host has sent early
@@ -138,9 +121,9 @@ inline admit() {
 	offer(s);
 	s = mayCompose;
 	if
-	:: me.offered = me.offered || OLD && inView; printf("the proposal is lost\n"); elect()
+	:: printf("the proposal is lost\n"); elect()
 	:: s || !knowsEpoch ->
-		holder = _pid; holderLives = 1; me.offered = OLD;
+		holder = _pid; holderLives = 1;
 		if
 		:: s -> decide()
 		:: else -> decideUnpublished()
@@ -155,20 +138,15 @@ active [HOSTS] proctype groupLeader() {
 	:: d_step { mayConfirm -> me.confirmed = me.state; printf("host %d confirms its report\n", _pid) }
 	:: d_step {
 		me.state != 0 -> printf("host %d discards its register at level 1\n", _pid);
-		holderLives = holderLives && holder != _pid; me.offered = 0; me.confirmed = 0
+		holderLives = holderLives && holder != _pid; me.confirmed = 0
 	}
 	:: d_step {
 		!knowsEpoch && getsHeartbeats && me.confirmed != 0 ->
 		report = me.confirmed; printf("the root gets a confirmed report of view %d from host %d\n", report, _pid)
 	}
 	:: atomic {
-		!OLD || holder == _pid || !inView || broken(UseEarlyState) -> // Leader.OfferGroupState
-		chooseUpTo(me.state);
+		chooseUpTo(me.state); // Handle.OfferGroupState
 		d_step { printf("the root gets view %d from host %d\n", s, _pid); offer(s); s = 0 }
-	}
-	:: d_step {
-		broken(UseEarlyIfUnknown) && report != 0 && me.state >= report ->
-		printf("the root uses view %d from host %d\n", me.state, _pid); offer(me.state); decide(); s = 0
 	}
 	:: atomic { mayAdmit -> admit(); s = 0 }
 	od

@@ -54,6 +54,22 @@ func TestSuccessorMessageCount(t *testing.T) {
 	}
 }
 
+// TestOneEpochReplacesGroupLeader crashes a group's leader that has no seat. The epoch that removes it must also give
+// the group's slot to its successor, because every node processes every epoch.
+func TestOneEpochReplacesGroupLeader(t *testing.T) {
+	s := startCluster(t, kernelPaced(multiGroup(9, 4)))
+	victim := s.leaderOf(0, 8)
+	if slices.Contains(s.voters(), victim) {
+		t.Fatal("invalid test setup: the leader has a seat")
+	}
+	before := s.Epochs
+	s.crash(time.Minute, victim)
+	s.Run(time.Second)
+	if epochs := s.Epochs - before; epochs != 1 {
+		t.Errorf("the change of leader took %d epochs, want 1", epochs)
+	}
+}
+
 // TestMessagesToNewRoot checks that groups do not send a new root the state that the current epoch already contains,
 // and that a successor does not repeat its request after the root has answered that it must wait.
 // It tries many intervals, because a repeated request needs a particular order of the election and the redirects.
