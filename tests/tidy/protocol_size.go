@@ -14,8 +14,8 @@ type ProtocolSize struct{ Conditions, TimeConstants int }
 // MaxProtocolSize caps each part. To add a rule, delete or simplify another one. Rules that only shorten a rare delay
 // after overlapping faults go first (see docs/guarantees.md).
 var MaxProtocolSize = map[string]ProtocolSize{
-	core:  {Conditions: 3_330, TimeConstants: 48},
-	"VMs": {Conditions: 843, TimeConstants: 4},
+	core:  {Conditions: 3_329, TimeConstants: 46},
+	"VMs": {Conditions: 820, TimeConstants: 4},
 }
 
 var (
