@@ -38,7 +38,7 @@ func Suite(t testing.TB, names ...string) {
 	t.Skipf("%s does not name the test's suite %s; see tests/README.md", suiteVariable, strings.Join(names, " or "))
 }
 
-// isSelected reads the variable during each test, because Go's test cache ignores what a package reads before its tests.
+// isSelected reads the variable during each test, because Go's test cache ignores any earlier read.
 func isSelected(suite string) bool {
 	if selected := os.Getenv(suiteVariable); selected != "" {
 		return slices.Contains(strings.Split(selected, ","), suite)

@@ -103,8 +103,8 @@ func (s *site) initialize(overlays string) {
 	s.run(head, "rollcall config check; for dir in "+overlays+"; do cp -p /etc/rollcall/rollcall.toml $dir; done")
 }
 
-// installOld installs the previous release without rollcall init, so that the upgrade can then adopt its file. Each node
-// gets the example of the installation guide with its own interface, and without seats.
+// installOld installs the previous release without rollcall init, so that the upgrade can then adopt its file. Each
+// node gets the example of the installation guide with its own interface, and without seats.
 func (s *site) installOld() {
 	s.install(s.oldPackage, func() {
 		example := examples(s.T, "install.md", "Install a cluster", "toml")[0]
