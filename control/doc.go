@@ -2,8 +2,8 @@
 // of the cluster.
 //
 // Programs that need the membership should use package [rollcall/view] instead, and read views from the daemon with
-// [rollcall/view/publish]. This package serves the daemon and the simulators. Its released names keep working, but it
-// exports no new ones.
+// [rollcall/view/publish]. This package serves the daemon and the simulators. It is not supported for other programs,
+// so it can change in any release.
 //
 // The package is a deterministic state machine. It uses no goroutines, clocks, sockets, files, loggers, random sources
 // or map iteration. A driver supplies the input and performs the output, so the daemon and the simulators run the same

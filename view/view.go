@@ -6,8 +6,7 @@
 // and epoch. A node may act on a view only while it holds a lease, which package rollcall/view/publish reports.
 //
 // Most programs need only View, Identity and Compare, so start with view.go and diff.go. To obtain the current view
-// from the local daemon, use package rollcall/view/publish. To parse and print lists of node names such as cn[001-128],
-// use package rollcall/view/hostlist.
+// from the local daemon, use package rollcall/view/publish. These two are the only supported Go packages of Rollcall.
 //
 // A large cluster is divided into groups of up to 256 nodes. ClusterView and Group represent such a view as a tree that
 // shares unchanged groups between epochs, and Delta encodes the change from one tree to the next.

@@ -3,6 +3,8 @@
 // A Reason pairs a stable Code for programs with a text for people. The code is chosen where the reason arises, so the
 // text can be reworded freely. The table in codes.go lists all codes, and docs/reference/status-codes.md is generated
 // from it. released_phrases.go encodes reasons for RPCs in the form that the previous release expects.
+//
+// This package is not supported for other programs, so it can change in any release.
 package awaiting
 
 import "fmt"

@@ -4,6 +4,5 @@
 // uses it to prove that an earlier lifetime of the cluster has ended. The record also holds the identity of the
 // cluster and the agreed list of its founders (founders.go).
 //
-// Package control exports the types, so operations that are not part of the public API are functions rather than
-// methods.
+// This package is not supported for other programs, so it can change in any release.
 package record

@@ -52,4 +52,6 @@
 //
 // docs/internals/protocol.md defines the numbered lease rules, and docs/guarantees.md defines the guarantees (G1,
 // G2 and so on).
+//
+// This package is not supported for other programs, so it can change in any release.
 package rules

@@ -60,4 +60,6 @@
 // A host that cannot keep a VM running gives up on it (OrderFail). The VM is then stopped, and another host tries once
 // the first has released it. After FailuresMax hosts have given up, the VM stays stopped until an operator starts it.
 // A stable run resets the count (OrderStable), and a fault of the host does not add to it (OrderYield).
+//
+// This package is not supported for other programs, so it can change in any release.
 package virtual

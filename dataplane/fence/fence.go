@@ -1,6 +1,8 @@
 // Package fence filters the network traffic of a VM. A fence drops packets with spoofed source addresses, and drops all
 // packets once the host has lost its right to run the VM. While the VM is paused, the fence answers the heartbeats of
 // its virtual cluster. The BPF programs are in bpf/fence.bpf.c.
+//
+// This package is not supported for other programs, so it can change in any release.
 package fence
 
 import (

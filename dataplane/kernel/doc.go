@@ -54,4 +54,6 @@
 // The programs use headers that the daemon prepares in rc_peer from the roster, the routes and the neighbor table
 // (peers.go). Route changes wake the daemon, while neighbor changes are applied the next time it is awake. The programs
 // do not depend on that, because they send retries through the kernel's own routing.
+//
+// This package is not supported for other programs, so it can change in any release.
 package kernel

@@ -27,4 +27,6 @@
 // spurious. The exceptions are WakeHandOver and WakeInstance, which stand for a received frame and are never spurious.
 // After the kernel's event ring overflows, and after pinned state is adopted, Wait reports every other wake that could
 // apply. If one of the two exceptions is lost, the peer that caused it repeats its frame.
+//
+// This package is not supported for other programs, so it can change in any release.
 package plane

@@ -1,4 +1,6 @@
 // Package planetest provides fixtures for data plane tests: private networks, and groups of data planes of any kind.
+//
+// This package is not supported for other programs, so it can change in any release.
 package planetest
 
 import (

@@ -5,6 +5,8 @@
 // that it reveals is saved. A write that is interrupted leaves the previous state intact. The file records its layout
 // and its boot ID. No frames are answered while the daemon is down. Tallies are not saved, so a restarted leader runs
 // for election again.
+//
+// This package is not supported for other programs, so it can change in any release.
 package socket
 
 import (

@@ -1,5 +1,7 @@
 // Package wire encodes, decodes and signs frames, and derives their keys. bpf/packet/wire.h defines the same format for
 // the BPF programs.
+//
+// This package is not supported for other programs, so it can change in any release.
 package wire
 
 import (

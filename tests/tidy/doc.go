@@ -1,7 +1,7 @@
 // Package tidy enforces the rules of the source tree that neither the compiler nor a linter checks:
 //
-//   - Each directory imports only what the tables in imports.go and parts.go allow.
-//   - Membership imports none of the three parts that build on it, and those do not import each other (parts.go).
+//   - The parts import the core, and only the main packages import the parts (parts.go).
+//   - The top-level directories and the packages of control/ form layers, and use only listed modules (imports.go).
 //   - The protocol packages are deterministic and have no side effects (purity.go).
 //   - The protocol does not grow (protocol_size.go).
 //   - Each field that is encoded in JSON has an explicit name (field_names.go).

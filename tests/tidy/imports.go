@@ -9,10 +9,9 @@ import (
 
 // Layer lists the allowed imports for a directory, and for the directories below it that have no Layer of their own.
 type Layer struct {
-	Dir     string
-	Ours    []string // Ours lists directories of this module.
-	Modules []string // Modules lists other modules.
-	Std     []string // Std lists packages of the standard library. If it is nil, all are allowed.
+	Dir  string
+	Ours []string // Ours lists directories of this module.
+	Std  []string // Std lists packages of the standard library. If it is nil, all are allowed.
 }
 
 // pureStd lists the standard packages for code that must not use clocks, files, sockets, goroutines or locks. Package
@@ -23,10 +22,11 @@ var pureStd = []string{
 	"strconv", "strings", "time", "unicode", "unicode/utf8",
 }
 
-// Layers is the import table. A module that it does not list must not be imported.
+// Layers is the import table. It orders the top-level directories and the packages of control/, and keeps pure packages
+// pure. Within cmd/ and dataplane/, only the rule in parts.go applies.
 var Layers = []Layer{
 	{Dir: "view", Std: pureStd},
-	{Dir: "view/publish", Ours: []string{"view", "view/hostlist"}, Modules: []string{"golang.org/x/sys"}},
+	{Dir: "view/publish", Ours: []string{"view", "view/hostlist"}},
 	{Dir: "control", Ours: []string{"view", "control"}, Std: pureStd},
 	protocolLayer("fixture"),
 	protocolLayer("groupstate"),
@@ -46,52 +46,39 @@ var Layers = []Layer{
 	{Dir: "control/protocol", Ours: []string{"view", "control/awaiting", "control/rules", "control/virtual", "control/record"}, Std: pureStd},
 	{Dir: "control/rules", Ours: []string{"view"}, Std: pureStd},
 	{Dir: "control/virtual", Ours: []string{"view/hostlist"}, Std: pureStd},
-	{Dir: "dataplane", Ours: []string{"control/rules", "dataplane"}, Modules: []string{"golang.org/x/sys"}},
-	{Dir: "dataplane/wire", Ours: []string{"control/rules"}, Modules: []string{"github.com/dchest/siphash"}},
-	{Dir: "dataplane/plane", Ours: []string{"control/rules", "dataplane/wire"}, Modules: []string{
-		"github.com/mdlayher/raw", "github.com/vishvananda/netlink", "golang.org/x/net/bpf", "golang.org/x/sys",
-	}},
-	{Dir: "dataplane/kernel", Ours: []string{"control/rules", "dataplane/plane", "dataplane/wire", "view"}, Modules: []string{
-		"github.com/cilium/ebpf", "github.com/vishvananda/netlink", "golang.org/x/sys",
-	}},
-	{Dir: "dataplane/fence", Ours: []string{"control/rules", "dataplane/kernel", "dataplane/plane", "dataplane/wire"}, Modules: []string{
-		"github.com/cilium/ebpf", "github.com/vishvananda/netlink", "golang.org/x/sys",
-	}},
-	{Dir: "dataplane/planetest", Ours: []string{"control/rules", "dataplane/plane", "dataplane/wire", "tests/must"}, Modules: []string{
-		"github.com/cilium/ebpf", "github.com/vishvananda/netlink", "golang.org/x/sys",
-	}},
-	{Dir: "cmd", Ours: []string{"view", "control", "dataplane", "cmd/internal"}, Modules: []string{
+	{Dir: "dataplane", Ours: []string{"view", "control/rules", "dataplane"}},
+	{Dir: "dataplane/planetest", Ours: []string{"control/rules", "dataplane", "tests/must"}},
+	{Dir: "cmd", Ours: []string{"view", "control", "dataplane", "cmd/internal"}},
+	{Dir: fakeDaemon, Ours: []string{"view", "control", "dataplane", "cmd/internal", "tests/must"}},
+	{Dir: "cmd/internal/health/degraded", Ours: []string{"view", "cmd/internal/health/degraded"}, Std: pureStd},
+	{Dir: "tests", Ours: []string{"view", "control", "dataplane", "cmd", "tests"}},
+}
+
+// modules lists the other modules that a directory and all directories below it may import.
+var modules = map[string][]string{
+	"view/publish": {"golang.org/x/sys"},
+	"dataplane": {
+		"github.com/cilium/ebpf", "github.com/dchest/siphash", "github.com/mdlayher/raw", "github.com/vishvananda/netlink",
+		"golang.org/x/net/bpf", "golang.org/x/sys",
+	},
+	"cmd": {
 		"github.com/BurntSushi/toml", "github.com/coreos/go-systemd/v22", "github.com/klauspost/compress", "github.com/prometheus/client_golang",
 		"github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag", "go.yaml.in/yaml/v3",
 		"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/term",
-	}},
-	// Only the wrapper reads shell scripts. No daemon imports the wrapper (see parts.go), so none links the parser.
-	{Dir: "cmd/internal/job/shell", Modules: []string{"mvdan.cc/sh/v3"}},
-	{Dir: "cmd/internal/health/degraded", Ours: []string{"view", "view/hostlist"}, Std: pureStd},
-	// The prober's tests attach a pass-through XDP program to a router's port.
-	{Dir: "cmd/internal/health/prober", Ours: []string{"control/rules", "dataplane"}, Modules: []string{
-		"github.com/cilium/ebpf", "github.com/vishvananda/netlink", "golang.org/x/sys",
-	}},
-	// The VM daemon builds boot files for VMs, attaches VMs to a bridge, and migrates them over the RPC transport.
-	// It derives the addresses of VMs with control/virtual.
-	{Dir: "cmd/internal/vm/vmd", Ours: []string{"view", "control/virtual", "dataplane", "cmd/internal"}, Modules: []string{
-		"github.com/cavaliergopher/cpio", "github.com/cilium/ebpf/rlimit", "github.com/coreos/go-systemd/v22", "github.com/digitalocean/go-libvirt",
-		"github.com/godbus/dbus/v5", "github.com/kdomanski/iso9660", "github.com/rs/zerolog", "github.com/spf13/cobra",
-		"github.com/vishvananda/netlink", "golang.org/x/sys", "libvirt.org/go/libvirtxml",
-	}},
-	// The lab creates bridges and attaches a pass-through XDP program to their ports. Its emulated nodes use the
-	// daemon's RPC code.
-	{Dir: "tests/lab/rollcall-lab", Ours: []string{"view", "control", "dataplane", "cmd/testbridge", "tests/lab"}, Modules: []string{
-		"github.com/cilium/ebpf", "github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag",
-		"github.com/vishvananda/netlink", "github.com/vishvananda/netns", "golang.org/x/sys", "golang.org/x/term",
-	}},
-	// End-to-end tests inspect bridges and pins as an operator would.
-	{Dir: "tests", Ours: []string{"view", "control", "dataplane", "cmd", "tests"}, Modules: []string{
-		"github.com/cilium/ebpf", "github.com/mdlayher/raw", "github.com/rs/zerolog", "github.com/vishvananda/netlink",
-		"github.com/vishvananda/netns", "golang.org/x/exp/apidiff", "golang.org/x/sync", "golang.org/x/sys",
-	}},
+	},
+	"cmd/internal/health/prober": {"github.com/cilium/ebpf", "github.com/vishvananda/netlink"},
+	"cmd/internal/job/shell":     {"mvdan.cc/sh/v3"},
+	"cmd/internal/vm/vmd": {
+		"github.com/cavaliergopher/cpio", "github.com/cilium/ebpf/rlimit", "github.com/digitalocean/go-libvirt", "github.com/godbus/dbus/v5",
+		"github.com/kdomanski/iso9660", "github.com/vishvananda/netlink", "libvirt.org/go/libvirtxml",
+	},
+	"tests": {
+		"github.com/cilium/ebpf", "github.com/mdlayher/raw", "github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag",
+		"github.com/vishvananda/netlink", "github.com/vishvananda/netns", "golang.org/x/exp/apidiff", "golang.org/x/sync",
+		"golang.org/x/sys", "golang.org/x/term",
+	},
 	// The benchmark peer has its own module, so that no shipped code depends on memberlist.
-	{Dir: "tests/memberlist", Modules: []string{"github.com/hashicorp/memberlist", "golang.org/x/sys"}},
+	"tests/memberlist": {"github.com/hashicorp/memberlist"},
 }
 
 // testPackages maps a package to the directory whose tests may import it in addition to their layer. The tests of one
@@ -143,17 +130,16 @@ func importViolation(f *File, name string) string {
 		if !f.Test() && dir == fakeDaemon {
 			return "only tests may import the fake daemon; see tests/tidy/parts.go"
 		}
-		if !f.Test() && !partMayImport(f.Path, dir) {
+		if !f.Test() && !partMayImport(f, dir) {
 			return partOf(f.Path) + " may not depend on " + partOf(dir) + "; see tests/tidy/parts.go"
 		}
-		if f.Test() && within(f.Dir(), "control/internal") && within(dir, "control/internal") {
+		if f.Test() && within(f.Dir(), "control") && within(dir, "control/internal") {
 			return "" // A test may assemble a node from its parts.
 		}
 		if below := testPackages[dir]; f.Test() && (dir == everyTest || below != "" && within(f.Dir(), below)) {
 			return ""
 		}
-		if dir == f.Dir() || command(dir) != "" && command(dir) == command(f.Dir()) ||
-			slices.ContainsFunc(l.Ours, func(o string) bool { return within(dir, o) }) {
+		if dir == f.Dir() || withinAny(dir, l.Ours) {
 			return ""
 		}
 		return l.Dir + " may not depend on it"
@@ -163,19 +149,26 @@ func importViolation(f *File, name string) string {
 		}
 		return "not among the pure packages that " + l.Dir + " may use"
 	}
-	inside := func(module string) bool { return within(name, module) }
-	if f.Test() && slices.ContainsFunc(testModules, inside) {
+	if f.Test() && withinAny(name, testModules) {
 		return ""
 	}
-	if !slices.ContainsFunc(l.Modules, inside) {
-		return "the module is not in the import table of " + l.Dir
+	if !withinAny(name, modulesOf(f.Dir())) {
+		return "the module is not in the import table of " + f.Dir()
 	}
 	for module, files := range onlyIn {
-		if inside(module) && !f.Test() && !slices.Contains(files, f.Path) {
+		if within(name, module) && !f.Test() && !slices.Contains(files, f.Path) {
 			return "only " + strings.Join(files, ", ") + " may"
 		}
 	}
 	return ""
+}
+
+// modulesOf returns the modules that dir may import.
+func modulesOf(dir string) (allowed []string) {
+	for ; dir != "."; dir = path.Dir(dir) {
+		allowed = append(allowed, modules[dir]...)
+	}
+	return allowed
 }
 
 // layer returns the Layer of dir or of its nearest ancestor, or nil if there is none.
@@ -190,19 +183,10 @@ func layer(dir string) *Layer {
 	return nil
 }
 
-// command returns the directory directly below cmd that contains dir, or "" if dir is not below cmd.
-func command(dir string) string {
-	parts := strings.Split(dir, "/")
-	if len(parts) < 2 || parts[0] != "cmd" {
-		return ""
-	}
-	return strings.Join(parts[:2], "/")
-}
-
 func within(name, root string) bool { return name == root || strings.HasPrefix(name, root+"/") }
 
-// protocolLayer returns the layer of a package below control/internal. Besides the public packages that the protocol
-// builds on, the package may import only the named siblings.
+// protocolLayer returns the layer of a package below control/internal. Besides the packages that the protocol builds
+// on, the package may import only the named siblings.
 func protocolLayer(name string, siblings ...string) Layer {
 	shared := []string{"view", "control/awaiting", "control/rules", "control/virtual", "control/record", "control/protocol"}
 	l := Layer{Dir: "control/internal/" + name, Ours: shared, Std: pureStd}

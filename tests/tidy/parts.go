@@ -19,12 +19,9 @@ var placementUsers = []string{
 	"control/record/record.go", "control/record/validate.go",
 }
 
-// vmHostDirs lists the directories of the code that runs VMs on a host.
-var vmHostDirs = []string{"cmd/rollcall-vmd", "cmd/internal/vm", "dataplane/fence"}
-
 // partDirs lists the directories of the other parts, as docs/internals/architecture.md describes them.
 var partDirs = map[string][]string{
-	"VMs":                       slices.Concat(vmHostDirs, placementDirs),
+	"VMs":                       append([]string{"cmd/rollcall-vmd", "cmd/internal/vm", "dataplane/fence"}, placementDirs...),
 	"jobs":                      {"cmd/internal/job", "cmd/internal/slurm"},
 	"the search for sick nodes": {"cmd/internal/health"},
 }
@@ -32,10 +29,8 @@ var partDirs = map[string][]string{
 // fakeDaemon is the directory of the daemon against which all commands are tested. Only tests may import it.
 const fakeDaemon = "cmd/internal/cli/clitest"
 
-// assemblers lists the files and directories that put the parts together, and may therefore import all of them.
-var assemblers = []string{
-	"cmd/rollcalld/main.go", "cmd/rollcall/main.go", fakeDaemon, "cmd/testbridge", "tests",
-}
+// testDirs lists the directories that only tests use, and that may therefore import every part.
+var testDirs = []string{fakeDaemon, "cmd/testbridge", "tests"}
 
 // partOf returns the part to which a file or directory belongs.
 func partOf(path string) string {
@@ -47,16 +42,19 @@ func partOf(path string) string {
 	return core
 }
 
-// partMayImport reports whether a file may import a directory. Each part may import only itself and the core.
-func partMayImport(file, dir string) bool {
-	from, to := partOf(file), partOf(dir)
+// partMayImport reports whether a file may import a directory. A part may import only itself and the core, and the core
+// may import a part only in a main package.
+func partMayImport(f *File, dir string) bool {
+	from, to := partOf(f.Path), partOf(dir)
 	switch {
 	case to == core, to == from:
 		return true
-	case withinAny(dir, placementDirs) && slices.Contains(placementUsers, file):
+	case from != core:
+		return false
+	case withinAny(dir, placementDirs) && slices.Contains(placementUsers, f.Path):
 		return true
 	}
-	return from == core && withinAny(file, assemblers)
+	return f.Syntax.Name.Name == "main" || withinAny(f.Path, testDirs)
 }
 
 func withinAny(path string, roots []string) bool {

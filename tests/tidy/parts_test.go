@@ -2,33 +2,34 @@ package tidy
 
 import "testing"
 
-func TestImportsBetweenPartsPointOneWay(t *testing.T) {
+func TestOnlyMainPackagesImportParts(t *testing.T) {
 	for _, c := range []struct {
-		file, imported string
-		allowed        bool
+		file, name, imported string
+		allowed              bool
 	}{
-		{"vm/hosting/a.go", "vm/image", true},
-		{"host/cpuset/a.go", "host/schedule", true},
-		{"daemon/parts.go", "vm/hosting", false},
-		{"daemon/loop.go", "vm/hosting", false},
-		{"daemon/api/a.go", "health/diagnosis", false},
-		{"daemon/window/a.go", "health/degraded", false},
-		{"rpc/a.go", "health/degraded", false},
-		{"vm/hosting/a.go", "health/diagnosis", false},
-		{"slurm/nodesync/a.go", "vm/image", false},
+		{"internal/vm/hosting/a.go", "hosting", "vm/image", true},
+		{"internal/vm/hosting/a.go", "hosting", "daemon/part", true},
+		{"internal/host/cpuset/a.go", "cpuset", "host/schedule", true},
+		{"rollcalld/main.go", "main", "vm/hosting", true},
+		{"rollcalld/a.go", "other", "vm/hosting", false},
+		{"rollcall-vmd/main.go", "main", "health/diagnosis", false},
+		{"internal/daemon/parts.go", "daemon", "vm/hosting", false},
+		{"internal/daemon/api/a.go", "api", "health/diagnosis", false},
+		{"internal/cli/a.go", "cli", "job/jobcli", false},
+		{"internal/rpc/a.go", "rpc", "health/degraded", false},
+		{"internal/vm/hosting/a.go", "hosting", "health/diagnosis", false},
+		{"internal/slurm/nodesync/a.go", "nodesync", "vm/image", false},
 	} {
-		why := importViolation(&File{Path: "cmd/internal/" + c.file}, Module+"/cmd/internal/"+c.imported)
-		if (why == "") != c.allowed {
-			t.Errorf("%s imports %s: got %q, want allowed = %v", c.file, c.imported, why, c.allowed)
+		var findings []string
+		if !c.allowed {
+			findings = []string{"see tests/tidy/parts.go"}
 		}
+		expect(t, CheckImports, "cmd/"+c.file, "package "+c.name+`; import _ "rollcall/cmd/internal/`+c.imported+`"`, findings...)
 	}
 }
 
 func TestOnlyTestsImportTheFakeDaemon(t *testing.T) {
-	for file, allowed := range map[string]bool{"cmd/rollcall/main_test.go": true, "cmd/rollcall/main.go": false} {
-		why := importViolation(&File{Path: file}, Module+"/"+fakeDaemon)
-		if (why == "") != allowed {
-			t.Errorf("%s imports the fake daemon: got %q, want allowed = %v", file, why, allowed)
-		}
-	}
+	const text = `package main; import _ "` + Module + "/" + fakeDaemon + `"`
+	expect(t, CheckImports, "cmd/rollcall/main_test.go", text)
+	expect(t, CheckImports, "cmd/rollcall/main.go", text, "only tests may import")
 }

@@ -68,6 +68,8 @@ func TestImportsRule(t *testing.T) {
 		{"cmd/rollcalld/x.go", `"rollcall/cmd/internal/rpc"`, ""},
 		{"cmd/rollcalld/x.go", `"rollcall/tests/lab/netlab"`, "may not depend on it"},
 		{"cmd/rollcalld/x.go", `"rollcall/cmd/internal/config/key"`, ""},
+		{"cmd/internal/vm/vmd/libvirt/x.go", `"libvirt.org/go/libvirtxml"`, ""},
+		{"cmd/internal/daemon/x.go", `"libvirt.org/go/libvirtxml"`, "not in the import table"},
 		{"somewhere/x.go", `"os"`, "not in the import table"},
 	} {
 		var words []string

@@ -9,6 +9,8 @@
 //
 // Fold uses brackets only for the number at the end of a name, and lists all other names individually, because Slurm
 // accepts neither steps nor text after a bracket.
+//
+// This package is not supported for other programs, so it can change in any release.
 package hostlist
 
 import (

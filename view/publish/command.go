@@ -28,8 +28,8 @@ type Order struct {
 	Verb Verb
 	// Abandon is the instance that Found abandons.
 	Abandon uint32
-	// Force makes Found proceed even if members report that the instance has a leader. It makes Shutdown end the instance
-	// without the acknowledgment of a quorum.
+	// Force makes Found proceed even if members report that the instance has a leader. It makes Shutdown end the
+	// instance without the acknowledgment of a quorum.
 	Force bool
 	// Node is the node that Readmit applies to.
 	Node string

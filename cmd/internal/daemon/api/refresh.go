@@ -41,8 +41,8 @@ func (s *Source) currentView() (in *snapshot.View, l lease) {
 	}
 }
 
-// Refresh implements apiserver.Source. It wakes the event loop if the published state is stale. If the kernel already knows
-// of a newer view, Refresh also waits for the loop to install it, because the older one is no longer valid.
+// Refresh implements apiserver.Source. It wakes the event loop if the published state is stale. If the kernel
+// already knows of a newer view, Refresh also waits for the loop to install it, because the older one is invalid.
 func (s *Source) Refresh(ctx context.Context) {
 	host, timeout := s.Host(), refreshTimeout
 	switch {

@@ -239,8 +239,8 @@ func labels(groups []*config.Group) string {
 	return hostlist.Fold(l)
 }
 
-// Stats implements apiserver.Source. The context switch counts cover all threads of the daemon, including those that have
-// exited.
+// Stats implements apiserver.Source. The context switch counts cover all threads of the daemon, including those that
+// have exited.
 func (s *Source) Stats() publish.StatsDocument {
 	h := s.Daemon.Health()
 	d := publish.StatsDocument{

@@ -93,7 +93,8 @@ func TestSurveysAreChargedForEachNode(t *testing.T) {
 		for nodes, want := range map[int]int{8: 1460, 200: 68, 6000: 12} {
 			synctest.Test(t, func(t *testing.T) {
 				b, _ := fakeCPU()
-				s := &Server{Source: &fakeSource{doc: publish.Document{Members: make([]publish.Member, nodes)}}, Routes: surveyRoutes(nodes), Group: "7"}
+				source := &fakeSource{doc: publish.Document{Members: make([]publish.Member, nodes)}}
+				s := &Server{Source: source, Routes: surveyRoutes(nodes), Group: "7"}
 				isServed := func(path string, gid uint32) bool {
 					ctx := context.WithValue(WithPeer(t.Context(), unixsock.Peer{UID: 1000, GID: gid}), meterKey{}, &meter{budget: b})
 					w := httptest.NewRecorder()

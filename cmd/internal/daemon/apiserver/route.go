@@ -26,7 +26,7 @@ type Route struct {
 	// Public allows the route to be served to unauthenticated clients on the network. Do not set it for a route that
 	// changes anything, contacts every daemon, or reveals secrets such as the keys of virtual clusters.
 	Public bool
-	// DaemonsAsked must be set if a request contacts many daemons, and returns their number. Ordinary users pay for each.
+	// DaemonsAsked must be set if a request contacts many daemons, and returns their number. Users pay for each.
 	DaemonsAsked func(Source) int
 	// Handler answers the requests of every local user. Unless the route only reads, Handler must check the permission.
 	Handler func(http.ResponseWriter, *Request)

@@ -197,7 +197,8 @@ func TestCommandsReachSourceWithPeer(t *testing.T) {
 	must.NeedRoot(t, "operator commands require root")
 	f, c, _ := startServer(t)
 	for _, o := range []publish.Order{
-		{Verb: publish.Leave}, {Verb: publish.Join}, {Verb: publish.Shutdown}, {Verb: publish.Shutdown, Force: true}, {Verb: publish.Found, Abandon: 3}, {Verb: publish.Readmit, Node: "cn007"},
+		{Verb: publish.Leave}, {Verb: publish.Join}, {Verb: publish.Shutdown}, {Verb: publish.Shutdown, Force: true},
+		{Verb: publish.Found, Abandon: 3}, {Verb: publish.Readmit, Node: "cn007"},
 	} {
 		if err := c.Do(t.Context(), o); err != nil {
 			t.Error(o, err)

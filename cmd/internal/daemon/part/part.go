@@ -1,6 +1,6 @@
 // Package part defines how the other parts of Rollcall plug into the membership core of rollcalld. The main package
-// passes each Part to daemon.Main. A part uses the daemon through a Core, and the event loop, the RPC server and the API
-// know the parts only through a Registry. The daemon also runs without any part.
+// passes each Part to daemon.Main. A part uses the daemon through a Core, and the event loop, the RPC server and the
+// API know the parts only through a Registry. The daemon also runs without any part.
 package part
 
 import (

@@ -34,7 +34,8 @@ func ServePages(ctx context.Context, l net.Listener, p publish.Pages) error {
 		return fmt.Errorf("share pages at %s: %w", l.Addr(), err)
 	}
 	defer pages.Close()
-	s := &pageServer{pages: pages, unread: unixsock.NewQuota(unixsock.ShareOfDescriptors(4, maxUnread), unixsock.ShareOfDescriptors(16, maxUnreadPerUser))}
+	unread := unixsock.NewQuota(unixsock.ShareOfDescriptors(4, maxUnread), unixsock.ShareOfDescriptors(16, maxUnreadPerUser))
+	s := &pageServer{pages: pages, unread: unread}
 	if err := unixsock.AcceptEach(ctx, l, func(c *net.UnixConn) { s.serve(ctx, c) }); err != nil {
 		return fmt.Errorf("share pages at %s: %w", l.Addr(), err)
 	}

@@ -17,7 +17,7 @@ import (
 	"rollcall/view/publish"
 )
 
-// These are the API's limits on the connections that it serves for one user, and on those that it rejects with a status.
+// These are the API's limits on the connections that it serves for one user, and on those that get status 503.
 const (
 	maxConnsPerUser = 64
 	maxRejections   = 16

@@ -1,5 +1,5 @@
-// Package hosting implements rollcalld's part in virtual clusters. It connects three parties: the operator, the table of
-// virtual clusters that the cluster has agreed on (package control/virtual), and the local rollcall-vmd.
+// Package hosting implements rollcalld's part in virtual clusters. It connects three parties: the operator, the table
+// of virtual clusters that the cluster has agreed on (package control/virtual), and the local rollcall-vmd.
 //
 // An order (virtual.Order) is a request to change that table. It is either an operator's command or a host's report on
 // its own VMs.
