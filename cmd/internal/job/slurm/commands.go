@@ -1,14 +1,12 @@
 package slurm
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -19,14 +17,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/host/interruptible"
-	"rollcall/cmd/internal/host/proctree"
 	"rollcall/cmd/internal/job/shell"
+	"rollcall/cmd/internal/slurm/client"
 	"rollcall/view/hostlist"
 )
 
 const (
-	// commandTimeout limits each command. It exceeds Slurm's default MessageTimeout.
-	commandTimeout = 15 * time.Second
 	// retryTime is the first pause before a request is repeated. The pause doubles up to retryTimeMax.
 	retryTime    = time.Second
 	retryTimeMax = 30 * time.Second
@@ -36,40 +32,6 @@ const (
 
 // runningStates lists the states of a job that has started and has not begun to end. Two of them last only a moment.
 var runningStates = []string{"RUNNING", "SUSPENDED", "SIGNALING", "RESIZING"}
-
-// errFailed marks the errors of commands that were started.
-var errFailed = errors.New("failed")
-
-// isUnanswered reports whether an error of squeue may mean that the request has not reached slurmctld.
-func isUnanswered(err error) bool {
-	return errors.Is(err, errFailed) && !strings.Contains(err.Error(), "Invalid job id")
-}
-
-// run returns the output of a command. The wrapper reaps all its children, so the exit status may be lost. A command
-// therefore counts as failed only if it has also explained why.
-func run(ctx context.Context, argv ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
-	defer cancel()
-	path, err := proctree.LookPath(argv[0])
-	if err != nil {
-		return "", err
-	}
-	var stdout, stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, path, argv[1:]...)
-	// The first variables filter the results. With the last, scontrol writes files when it resizes a job.
-	cmd.Env = withoutPrefixes(os.Environ(), "SQUEUE_", "SINFO_", "SCANCEL_", "SLURM_JOBID=")
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &stdout, &stderr, time.Second
-	if err := proctree.RunAside(cmd); err != nil && (stderr.Len() > 0 || cmd.Process == nil || ctx.Err() != nil) {
-		return "", fmt.Errorf("%s %w: %w: %.200s", argv[0], errFailed, err, bytes.TrimSpace(stderr.Bytes()))
-	}
-	return stdout.String(), nil
-}
-
-func withoutPrefixes(env []string, prefixes ...string) []string {
-	return slices.DeleteFunc(env, func(entry string) bool {
-		return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(entry, prefix) })
-	})
-}
 
 // Status is what slurmctld currently says about a job.
 type Status struct {
@@ -91,7 +53,7 @@ const statusFormat = "State:20,BatchFlag:4,Requeue:4,RestartCnt:8,BatchHost:256,
 
 // Status asks slurmctld about the job.
 func (j *Job) Status(ctx context.Context) (*Status, error) {
-	text, err := run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--Format="+statusFormat)
+	text, err := client.Run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--Format="+statusFormat)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +64,7 @@ func (j *Job) Status(ctx context.Context) (*Status, error) {
 // AwaitStatus repeats Status until slurmctld answers or ctx is done.
 func (j *Job) AwaitStatus(ctx context.Context) (*Status, error) {
 	for pause := retryTime; ; pause = min(2*pause, retryTimeMax) {
-		if s, err := j.Status(ctx); !isUnanswered(err) || !interruptible.Sleep(ctx, pause) {
+		if s, err := j.Status(ctx); !client.IsUnanswered(err) || !interruptible.Sleep(ctx, pause) {
 			return s, err
 		}
 	}
@@ -157,10 +119,10 @@ func (j *Job) Requeue(ctx context.Context, cancel bool) (outcome string, refusal
 			return outcome, err
 		case s.MayRequeue:
 			outcome = "requeued"
-			_, refusal = run(ctx, j.requeueCommand()...)
+			_, refusal = client.Run(ctx, j.requeueCommand()...)
 		case cancel:
 			outcome = "canceled"
-			_, refusal = run(ctx, "scancel", j.id())
+			_, refusal = client.Run(ctx, "scancel", j.id())
 		}
 		if refusal == nil {
 			break
@@ -190,10 +152,10 @@ func (j *Job) EndsAsNodeFailure(ctx context.Context, s *Status) bool {
 func (j *Job) AwaitTimeLimit(ctx context.Context) bool {
 	const margin, recheckTime = 5 * time.Second, 10 * time.Minute // An operator can change the limit.
 	for pause := margin; interruptible.Sleep(ctx, pause); {
-		text, err := run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--format=%L")
+		text, err := client.Run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--format=%L")
 		left, isLimited := parseTimeLeft(text)
 		switch {
-		case isUnanswered(err):
+		case client.IsUnanswered(err):
 			pause = retryTimeMax
 		case !isLimited:
 			return false
@@ -220,7 +182,8 @@ func (j *Job) MayHaveSuccessor(ctx context.Context) bool {
 	}
 	session, _ := unix.Getsid(0)
 	for range attemptsMax {
-		text, err := run(ctx, "squeue", "--noheader", "--all", "--states=all", "--user="+strconv.Itoa(os.Getuid()), "--Format=AllocSID:16")
+		text, err := client.Run(ctx, "squeue", "--noheader", "--all", "--states=all", "--user="+strconv.Itoa(os.Getuid()),
+			"--Format=AllocSID:16")
 		if err == nil {
 			return j.StepNodes != nil || slices.Contains(strings.Fields(text), strconv.Itoa(session))
 		}
@@ -251,7 +214,7 @@ func parseTimeLeft(text string) (left time.Duration, ok bool) {
 
 // Hosts returns the NodeHostName and the NodeAddr of the given nodes.
 func (j *Job) Hosts(ctx context.Context, nodes []string) (map[string][]string, error) {
-	text, err := run(ctx, "sinfo", "--noheader", "--all", "--Node", "--nodes="+hostlist.Fold(nodes), "--format=%N %n %o")
+	text, err := client.Run(ctx, "sinfo", "--noheader", "--all", "--Node", "--nodes="+hostlist.Fold(nodes), "--format=%N %n %o")
 	hosts := map[string][]string{}
 	for line := range strings.Lines(text) {
 		if fields := strings.Fields(line); len(fields) == 3 {
@@ -282,7 +245,7 @@ func (j *Job) IsCanceledWithStep(ctx context.Context) bool {
 
 // ReadVersion returns the release of srun. It returns OverlapVersion if that is not known.
 func ReadVersion(ctx context.Context) Version {
-	text, _ := run(ctx, "srun", "--version")
+	text, _ := client.Run(ctx, "srun", "--version")
 	var product string
 	var year, month Version
 	if _, err := fmt.Sscanf(text, "%s %d.%d", &product, &year, &month); err != nil {
@@ -300,7 +263,7 @@ var allProcessesSetting = regexp.MustCompile(`(?mi)^\s*(ProctrackType\s*=\s*proc
 // SignalsAllProcesses returns the setting by which Slurm signals every process of a job that it ends, or "" if it finds
 // none. scontrol omits SignalChildrenProcesses, so the function also reads the cgroup.conf next to slurm.conf.
 func (j *Job) SignalsAllProcesses(ctx context.Context) string {
-	text, _ := run(ctx, "scontrol", "show", "config")
+	text, _ := client.Run(ctx, "scontrol", "show", "config")
 	if f, err := os.Open(filepath.Join(filepath.Dir(cmp.Or(j.getenv("SLURM_CONF"), "/etc/slurm/slurm.conf")), "cgroup.conf")); err == nil {
 		defer f.Close()
 		settings, _ := io.ReadAll(io.LimitReader(f, configMax))
@@ -318,9 +281,9 @@ var requeueDelaySettings = []*regexp.Regexp{
 // EarlyRequeue returns the option or setting by which Slurm can start the job again within the given time of a requeue,
 // or "" if it finds none.
 func (j *Job) EarlyRequeue(ctx context.Context, within time.Duration) string {
-	config, _ := run(ctx, "scontrol", "show", "config")
+	config, _ := client.Run(ctx, "scontrol", "show", "config")
 	if strings.Contains(strings.ToLower(config), "enable_expedited_requeue") {
-		if text, _ := run(ctx, "scontrol", "show", "job", j.id()); strings.Contains(text, "ExpeditedRequeue=Yes") {
+		if text, _ := client.Run(ctx, "scontrol", "show", "job", j.id()); strings.Contains(text, "ExpeditedRequeue=Yes") {
 			return "--requeue=expedite"
 		}
 	}
@@ -341,7 +304,7 @@ var nodeState = regexp.MustCompile(`(?m)^NodeName=(\S+) (?:.*? )?State=(\S+)`)
 // Working returns those of the nodes that Slurm lists as responding and not DOWN. It returns none if Slurm does not
 // answer.
 func Working(ctx context.Context, nodes []string) (working []string) {
-	text, _ := run(ctx, "scontrol", "--all", "--oneliner", "show", "node", hostlist.Fold(nodes))
+	text, _ := client.Run(ctx, "scontrol", "--all", "--oneliner", "show", "node", hostlist.Fold(nodes))
 	for _, match := range nodeState.FindAllStringSubmatch(text, -1) {
 		if state := match[2]; !strings.HasPrefix(state, "DOWN") && !shell.ContainsAny(state, "*", "NOT_RESPONDING") {
 			working = append(working, match[1])
@@ -352,7 +315,7 @@ func Working(ctx context.Context, nodes []string) (working []string) {
 
 // IsDown reports whether Slurm lists the node as DOWN. It returns false if Slurm does not answer.
 func IsDown(ctx context.Context, node string) bool {
-	text, _ := run(ctx, "scontrol", "--all", "--oneliner", "show", "node", node)
+	text, _ := client.Run(ctx, "scontrol", "--all", "--oneliner", "show", "node", node)
 	match := nodeState.FindStringSubmatch(text)
 	return match != nil && strings.HasPrefix(match[2], "DOWN")
 }

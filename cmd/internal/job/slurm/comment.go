@@ -3,6 +3,8 @@ package slurm
 import (
 	"context"
 	"strings"
+
+	"rollcall/cmd/internal/slurm/client"
 )
 
 // commentPrefix marks the comments that SetComment may replace.
@@ -12,14 +14,14 @@ const commentPrefix = "rollcall: "
 // result, because Slurm's signals for the job can also reach the wrapper's own commands.
 func (j *Job) SetComment(ctx context.Context, text string) {
 	for range attemptsMax {
-		current, err := run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--format=%k")
+		current, err := client.Run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--format=%k")
 		current, _, isComplete := strings.Cut(current, "\n")
 		switch {
 		case err != nil, current == commentPrefix+text:
 			return
 		case !isComplete:
 		case current == "(null)", strings.HasPrefix(current, commentPrefix):
-			_, _ = run(ctx, "scontrol", "update", "JobId="+j.id(), "Comment="+commentPrefix+text)
+			_, _ = client.Run(ctx, "scontrol", "update", "JobId="+j.id(), "Comment="+commentPrefix+text)
 		default:
 			return
 		}

@@ -12,6 +12,7 @@ import (
 
 	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/job/shell"
+	"rollcall/cmd/internal/slurm/client"
 	"rollcall/view/hostlist"
 )
 
@@ -40,7 +41,7 @@ const (
 func BeforeDown(service context.Context, nodes []string, code int, logf func(format string, args ...any)) error {
 	ctx, cancel := context.WithTimeout(service, releaseTimeout)
 	defer cancel()
-	text, err := run(ctx, "squeue", "--noheader", "--all", "--states=RUNNING,SUSPENDED", "--nodelist="+hostlist.Fold(nodes),
+	text, err := client.Run(ctx, "squeue", "--noheader", "--all", "--states=RUNNING,SUSPENDED", "--nodelist="+hostlist.Fold(nodes),
 		"--Format=JobArrayID:32,NumNodes:12,RestartCnt:8")
 	if err != nil {
 		return fmt.Errorf("list the jobs on %.300s: %w", hostlist.Fold(nodes), err)
@@ -82,7 +83,7 @@ type loss struct {
 // Slurm has noticed them by itself. Slurm clears the flag when a node responds.
 func (l *loss) markNotResponding(ctx context.Context) error {
 	nodes := "NodeName=" + hostlist.Fold(l.nodes)
-	if _, err := run(ctx, "scontrol", "update", nodes, "State=NoResp"); err != nil {
+	if _, err := client.Run(ctx, "scontrol", "update", nodes, "State=NoResp"); err != nil {
 		return fmt.Errorf("mark the nodes as not responding: %w", err)
 	}
 	l.logf("update %s State=NoResp", nodes)
@@ -106,7 +107,7 @@ func (l *loss) handle(ctx context.Context, j *Job) (a action, err error) {
 // retry repeats handle until Slurm answers. A dead node does not wait for that.
 func (l *loss) retry(j *Job) {
 	for interruptible.Sleep(l.service, followTime) {
-		if _, err := l.handle(l.service, j); !isUnanswered(err) {
+		if _, err := l.handle(l.service, j); !client.IsUnanswered(err) {
 			return
 		}
 	}
@@ -135,7 +136,7 @@ func (l *loss) awaitVerdict(j *Job) {
 			j.requeueAfterFailure(l.service, l.logf)
 			return
 		case isTaken:
-			if _, err := l.handle(l.service, j); isUnanswered(err) {
+			if _, err := l.handle(l.service, j); client.IsUnanswered(err) {
 				l.retry(j)
 			}
 			return
@@ -184,7 +185,7 @@ func (j *Job) chooseAction(ctx context.Context, nodes []string, code int) (actio
 	if err != nil || !s.isRunning {
 		return leave, err
 	} else if s.BatchHost != "" && !script.exists {
-		return leave, fmt.Errorf("the request for the batch script %w", errFailed)
+		return leave, fmt.Errorf("the request for the batch script %w", client.ErrFailed)
 	}
 	steps, err := j.Steps(ctx)
 	restarts, isGuarded := script.Has(asksForRestarts), slices.ContainsFunc(steps, isGuardStep)
@@ -208,15 +209,15 @@ func (j *Job) chooseAction(ctx context.Context, nodes []string, code int) (actio
 // left to do that. If the lost node returns, for example, Slurm kills its task, and srun may then kill all other tasks.
 func (j *Job) requeueAfterFailure(ctx context.Context, logf func(format string, args ...any)) {
 	for interruptible.Sleep(ctx, followTime) {
-		text, err := run(ctx, "squeue", "--noheader", "--states=all", "--jobs="+j.id(), "--Format=State:20,Requeue:4,RestartCnt:8")
+		text, err := client.Run(ctx, "squeue", "--noheader", "--states=all", "--jobs="+j.id(), "--Format=State:20,Requeue:4,RestartCnt:8")
 		state, mayRequeue, requeues := "", 0, 0
-		if _, unclear := fmt.Sscan(text, &state, &mayRequeue, &requeues); isUnanswered(err) {
+		if _, unclear := fmt.Sscan(text, &state, &mayRequeue, &requeues); client.IsUnanswered(err) {
 			continue
 		} else if unclear != nil || mayRequeue == 0 || requeues != j.requeues {
 			return
 		}
 		if state == "FAILED" {
-			if _, err := run(ctx, "scontrol", "requeue", j.id()); err == nil {
+			if _, err := client.Run(ctx, "scontrol", "requeue", j.id()); err == nil {
 				logf("requeued the job %s, because it has failed after the loss of a node", j.id())
 			}
 		} else if !slices.Contains(runningStates, state) && state != "COMPLETING" {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"rollcall/cmd/internal/job/shell"
+	"rollcall/cmd/internal/slurm/client"
 	"rollcall/view/hostlist"
 )
 
@@ -45,7 +46,7 @@ type Occupants struct {
 // List returns the jobs on the given nodes, with one entry for each component.
 func (all *Occupants) List(ctx context.Context, nodes []string) ([]*Occupant, error) {
 	// A filter for states would omit a running job that has a flag such as CONFIGURING.
-	text, err := run(ctx, "squeue", "--noheader", "--all", "--nodelist="+hostlist.Fold(nodes), "--Format=JobArrayID:32,"+statusFormat)
+	text, err := client.Run(ctx, "squeue", "--noheader", "--all", "--nodelist="+hostlist.Fold(nodes), "--Format=JobArrayID:32,"+statusFormat)
 	var list []*Occupant
 	if err == nil {
 		list, err = parseOccupants(text, nodes)
@@ -53,7 +54,7 @@ func (all *Occupants) List(ctx context.Context, nodes []string) ([]*Occupant, er
 	if err != nil {
 		return nil, fmt.Errorf("list the jobs on %.300s: %w", hostlist.Fold(nodes), err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, commandTimeout) // A job whose script is not known by then needs its nodes.
+	ctx, cancel := context.WithTimeout(ctx, client.RunTimeout) // A job whose script is not known by then needs its nodes.
 	defer cancel()
 	known := map[string]*trackedJob{}
 	var requests errgroup.Group

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/host/interruptible"
+	"rollcall/cmd/internal/slurm/client"
 	"rollcall/view/hostlist"
 )
 
@@ -29,7 +30,7 @@ func (j *Job) AwaitRegistration(ctx context.Context, nodes []string, logf func(f
 	}
 	for hasWaited := false; ; hasWaited = true {
 		s, err := j.Status(ctx)
-		if !isUnanswered(err) && (err != nil || !s.isRunning) {
+		if !client.IsUnanswered(err) && (err != nil || !s.isRunning) {
 			return cmp.Or(err, errNotRunning)
 		}
 		// A site can forbid sinfo with PrivateData, so its failure alone is no reason to begin the wait.
@@ -49,6 +50,6 @@ func (j *Job) AwaitRegistration(ctx context.Context, nodes []string, logf func(f
 // of slurmd, which only a registration sets. The state UNKNOWN is no help, because sinfo shows a partly allocated node
 // as mixed.
 func lacksRegistration(ctx context.Context, nodes []string) (bool, error) {
-	text, err := run(ctx, "sinfo", "--noheader", "--all", "--Node", "--nodes="+hostlist.Fold(nodes), "--format=%v")
+	text, err := client.Run(ctx, "sinfo", "--noheader", "--all", "--Node", "--nodes="+hostlist.Fold(nodes), "--format=%v")
 	return slices.Contains(strings.Fields(text), "N/A"), err
 }

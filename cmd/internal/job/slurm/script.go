@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"rollcall/cmd/internal/job/shell"
+	"rollcall/cmd/internal/slurm/client"
 )
 
 // batchScript holds the facts that the text of a job's batch script shows.
@@ -20,7 +21,7 @@ func (j *Job) script(ctx context.Context) batchScript {
 	if known := j.knownScript.Load(); known != nil {
 		return *known
 	}
-	text, _ := run(ctx, "scontrol", "write", "batch_script", j.id(), "-")
+	text, _ := client.Run(ctx, "scontrol", "write", "batch_script", j.id(), "-")
 	script := parseScript(text)
 	if script.exists {
 		j.knownScript.Store(&script)

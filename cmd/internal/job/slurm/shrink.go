@@ -12,6 +12,7 @@ import (
 
 	"rollcall/cmd/internal/host/interruptible"
 	"rollcall/cmd/internal/job/hostfile"
+	"rollcall/cmd/internal/slurm/client"
 	"rollcall/view/hostlist"
 )
 
@@ -33,7 +34,7 @@ func (j *Job) Probe(ctx context.Context) error {
 	steps, err := j.Steps(ctx)
 	for _, s := range steps {
 		if s.IsGuard && !s.IsPending {
-			_, refusal := run(ctx, "scancel", "--ctld", signal, s.id)
+			_, refusal := client.Run(ctx, "scancel", "--ctld", signal, s.id)
 			err = cmp.Or(err, refusal)
 		}
 	}
@@ -65,7 +66,7 @@ func (j *Job) Shrink(ctx context.Context, nodes []string, isDead func(node strin
 		} else if attempt == 0 && j.awaitNotice(ctx, dead) {
 			continue // Slurm may have removed a node in the meantime.
 		}
-		if _, refusal = run(ctx, "scontrol", "update", "JobId="+j.id(), "NodeList="+hostlist.Fold(kept)); refusal == nil {
+		if _, refusal = client.Run(ctx, "scontrol", "update", "JobId="+j.id(), "NodeList="+hostlist.Fold(kept)); refusal == nil {
 			return nil
 		}
 	}
@@ -111,7 +112,7 @@ func (j *Job) awaitNotice(ctx context.Context, nodes []string) bool {
 
 // areAvoided reports whether all the nodes are DOWN, drained, failing or marked as not responding.
 func areAvoided(ctx context.Context, nodes []string) bool {
-	text, err := run(ctx, "sinfo", "--noheader", "--all", "--Node", "--nodes="+hostlist.Fold(nodes), "--format=%T")
+	text, err := client.Run(ctx, "sinfo", "--noheader", "--all", "--Node", "--nodes="+hostlist.Fold(nodes), "--format=%T")
 	states := strings.Fields(text) // A node has one line for each of its partitions.
 	return err == nil && len(states) >= len(nodes) && !slices.ContainsFunc(states, func(state string) bool {
 		isOutOfUse := strings.HasPrefix(state, "down") || strings.HasPrefix(state, "drain") || strings.HasPrefix(state, "fail")
@@ -146,10 +147,10 @@ func (j *Job) Variables(nodes []string) map[string]string {
 // memory even for an overlapping step, unless that step asks for all of the job's memory.
 func Overlapping(env []string) []string {
 	count := len(env)
-	if env = withoutPrefixes(env, "SLURM_MEM_PER_CPU=", "SLURM_MEM_PER_GPU="); len(env) < count {
-		env = append(withoutPrefixes(env, "SLURM_MEM_PER_NODE="), "SLURM_MEM_PER_NODE=0")
+	if env = client.WithoutPrefixes(env, "SLURM_MEM_PER_CPU=", "SLURM_MEM_PER_GPU="); len(env) < count {
+		env = append(client.WithoutPrefixes(env, "SLURM_MEM_PER_NODE="), "SLURM_MEM_PER_NODE=0")
 	}
-	return append(withoutPrefixes(env, "SLURM_OVERLAP="), "SLURM_OVERLAP=1")
+	return append(client.WithoutPrefixes(env, "SLURM_OVERLAP="), "SLURM_OVERLAP=1")
 }
 
 // OverlappingInPlace is like Overlapping, but keeps the number of entries. SLURM_OVERLAP replaces the given placeholder.

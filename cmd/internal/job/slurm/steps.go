@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/host/proctree"
+	"rollcall/cmd/internal/slurm/client"
 	"rollcall/view/hostlist"
 )
 
@@ -110,7 +111,7 @@ var jobIdentity = regexp.MustCompile(
 
 func helperEnvironment() []string {
 	identity := slices.DeleteFunc(os.Environ(), func(entry string) bool { return !jobIdentity.MatchString(entry) })
-	return slices.Concat(withoutPrefixes(os.Environ(), "SLURM_", "_SLURM_", "SRUN_", "PYXIS_"), identity, []string{"SLURM_OVERLAP=1"})
+	return slices.Concat(client.WithoutPrefixes(os.Environ(), "SLURM_", "_SLURM_", "SRUN_", "PYXIS_"), identity, []string{"SLURM_OVERLAP=1"})
 }
 
 func startStep(ctx context.Context, args, env []string) (*Step, error) {
@@ -155,7 +156,7 @@ var errStepsHidden = errors.New("scontrol does not list the step of the job's gu
 func (j *Job) Steps(ctx context.Context) (steps []StepStatus, err error) {
 	for i := range max(len(j.Components), 1) {
 		id := cmp.Or(j.getenv("SLURM_JOB_ID_HET_GROUP_"+strconv.Itoa(i)), j.id())
-		text, err := run(ctx, "scontrol", "--all", "--oneliner", "show", "step", id) // The partition may be hidden.
+		text, err := client.Run(ctx, "scontrol", "--all", "--oneliner", "show", "step", id) // The partition may be hidden.
 		if err != nil {
 			return nil, err
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"rollcall/cmd/internal/host/interruptible"
+	"rollcall/cmd/internal/slurm/client"
 )
 
 // A job is stranded if Slurm has taken its batch host from it, which happens only with --no-kill. Slurm waits for the
@@ -15,7 +16,7 @@ import (
 // Stranded returns the running batch jobs that have lost their batch host. The function hasEndedScripts must report
 // whether such a host can no longer run the script. A front end, for example, is never one of its jobs' nodes.
 func Stranded(ctx context.Context, hasEndedScripts func(host string) bool) ([]*Job, error) {
-	text, err := run(ctx, "squeue", "--noheader", "--all", "--states=RUNNING,SUSPENDED", "--Format=JobArrayID:32,"+statusFormat)
+	text, err := client.Run(ctx, "squeue", "--noheader", "--all", "--states=RUNNING,SUSPENDED", "--Format=JobArrayID:32,"+statusFormat)
 	if err != nil {
 		return nil, fmt.Errorf("list the running jobs: %w", err)
 	}

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"strconv"
 	"time"
+
+	"rollcall/cmd/internal/slurm/client"
 )
 
 // Timeouts holds two settings of slurm.conf.
@@ -22,7 +24,7 @@ var timeoutSetting = regexp.MustCompile(`(?m)^(KillWait|SlurmdTimeout) *= *([0-9
 // ReadTimeouts returns the site's settings. It returns the default for a setting that it cannot read, and for a
 // SlurmdTimeout of 0, with which Slurm sets no node DOWN.
 func ReadTimeouts(ctx context.Context) Timeouts {
-	text, _ := run(ctx, "scontrol", "show", "config")
+	text, _ := client.Run(ctx, "scontrol", "show", "config")
 	return parseTimeouts(text)
 }
 

@@ -2,7 +2,6 @@ package nodesync
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -10,7 +9,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,17 +18,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"rollcall/cmd/internal/host/names"
+	"rollcall/cmd/internal/slurm/client"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
 
-const (
-	callMax     = 1000            // callMax limits the nodes of one call, so that their names fit in one argument.
-	callTimeout = 2 * time.Minute // scontrol normally gives up sooner if slurmctld does not answer.
-	stderrMax   = 300             // stderrMax limits the bytes of scontrol's error message that are reported.
-	// exitTimeout is how long scontrol's pipes may stay open after it exits or is canceled.
-	exitTimeout = 10 * time.Second
-)
+// callMax limits the nodes of one call, so that their names fit in one argument.
+const callMax = 1000
 
 // conf holds the settings of slurm.conf that the service needs.
 type conf struct {
@@ -40,9 +34,9 @@ type conf struct {
 // fetch returns all nodes from slurmctld. It also reloads the configuration, which may have changed.
 func (c *conf) fetch(ctx context.Context) (nodes []Node, err error) {
 	both, ctx := errgroup.WithContext(ctx)
-	both.Go(func() error { return scontrol(ctx, c.read, "show", "config") })
+	both.Go(func() error { return client.Scontrol(ctx, c.read, "show", "config") })
 	both.Go(func() error {
-		return scontrol(ctx, func(out io.Reader) (err error) {
+		return client.Scontrol(ctx, func(out io.Reader) (err error) {
 			nodes, err = parseNodes(out)
 			return err
 		}, "show", "node")
@@ -62,7 +56,7 @@ func (c *conf) fetch(ctx context.Context) (nodes []Node, err error) {
 // fetchNodes returns the nodes with the given names from slurmctld.
 func fetchNodes(ctx context.Context, names []string) (nodes []Node, err error) {
 	for some := range slices.Chunk(hostlist.Sorted(names), callMax) {
-		err := scontrol(ctx, func(out io.Reader) error {
+		err := client.Scontrol(ctx, func(out io.Reader) error {
 			more, err := parseNodes(out)
 			nodes = append(nodes, more...)
 			return err
@@ -118,46 +112,6 @@ func quoted(reason string) string {
 		return `"` + reason + `"`
 	}
 	return reason
-}
-
-// scontrol runs scontrol without a shell, and passes its output to read.
-func scontrol(ctx context.Context, read func(io.Reader) error, args ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	c := exec.CommandContext(ctx, "scontrol", args...)
-	c.Env = append(os.Environ(), "LC_ALL=C", "SLURM_TIME_FORMAT=standard")
-	c.WaitDelay = exitTimeout
-	var stderr bytes.Buffer
-	c.Stderr = &stderr
-	out, err := c.StdoutPipe()
-	if err == nil {
-		err = c.Start()
-	}
-	if errors.Is(err, exec.ErrNotFound) {
-		return errors.New("no scontrol in the PATH; install Slurm's client commands on this host, or link scontrol into /usr/local/bin")
-	}
-	if err != nil {
-		return fmt.Errorf("run scontrol: %w", err)
-	}
-	readErr := read(out)
-	_, _ = io.Copy(io.Discard, out)
-	if err := c.Wait(); err != nil {
-		return fmt.Errorf("scontrol %s: %w%s", args[0], err, errorSuffix(stderr.String()))
-	}
-	return readErr
-}
-
-// errorSuffix formats the last line of scontrol's standard error. Earlier lines often repeat the same message.
-func errorSuffix(stderr string) string {
-	lines := strings.Split(strings.TrimSpace(stderr), "\n")
-	last := lines[len(lines)-1]
-	switch {
-	case last == "":
-		return ""
-	case strings.Contains(last, "denied"):
-		last += "; run this as root or as Slurm's SlurmUser"
-	}
-	return fmt.Sprintf(": %.*s", stderrMax, last)
 }
 
 // Node is a node as Slurm reports it.

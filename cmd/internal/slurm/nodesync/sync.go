@@ -5,7 +5,7 @@
 // the rate limit.
 //
 // Start with JudgedNode.judge in judge.go, which holds the rules. sync.go runs the loop, assess.go gathers the inputs,
-// jobs.go those about jobs, and scontrol.go talks to Slurm. state.go classifies Slurm's node states, drain.go holds the
+// jobs.go those about jobs, and scontrol.go asks Slurm. state.go classifies Slurm's node states, drain.go holds the
 // rules for degraded nodes, crash.go those for the nodes that Slurm has set DOWN itself, and reason.go the reason text.
 package nodesync
 
@@ -20,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"rollcall/cmd/internal/slurm/client"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -218,7 +219,7 @@ func (s *Sync) apply(ctx context.Context, assessment *Assessment, confirmed bool
 				s.print(call)
 				continue
 			}
-			if err := scontrol(ctx, func(io.Reader) error { return nil }, call...); err != nil {
+			if err := client.Scontrol(ctx, func(io.Reader) error { return nil }, call...); err != nil {
 				failed = append(failed, err)
 				continue
 			}
