@@ -63,7 +63,7 @@ var modules = map[string][]string{
 	},
 	"cmd": {
 		"github.com/BurntSushi/toml", "github.com/coreos/go-systemd/v22", "github.com/klauspost/compress", "github.com/prometheus/client_golang",
-		"github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag", "go.yaml.in/yaml/v3",
+		"github.com/prometheus/procfs", "github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag", "go.yaml.in/yaml/v3",
 		"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/term",
 	},
 	"cmd/internal/health/prober": {"github.com/cilium/ebpf", "github.com/vishvananda/netlink"},

@@ -1,11 +1,13 @@
 package hostcheck
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"strconv"
+	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
 const (
@@ -42,7 +44,7 @@ func (d *deadline) expiresAfterStep(pid int) bool {
 		return d.starting >= startTimeout
 	}
 	var u usage
-	u.add(strconv.Itoa(pid))
+	u.add(pid)
 	if d.slept = !u.runnable; d.slept {
 		d.left -= d.step
 	} else if d.sampled {
@@ -61,35 +63,26 @@ type usage struct {
 
 // add adds a process and its descendants. It skips processes that exit meanwhile. Without CONFIG_PROC_CHILDREN
 // it finds no descendants, so the time for which a site's program waits for a CPU counts against its limit.
-func (u *usage) add(pid string) {
-	stat, _ := os.ReadFile("/proc/" + pid + "/stat")
-	_, cpu := parseStat(stat)
-	u.cpu += cpu
-	threads, _ := os.ReadDir("/proc/" + pid + "/task")
+func (u *usage) add(pid int) {
+	process, err := procfs.NewProc(pid)
+	if err != nil {
+		return
+	}
+	total, _ := process.Stat()
+	u.cpu += time.Duration(int(total.UTime+total.STime)+total.CUTime+total.CSTime) * clockTick
+	threads, _ := procfs.AllThreads(pid)
 	for _, thread := range threads {
-		if u.threads++; u.threads > threadsMax {
+		u.threads++
+		if u.threads > threadsMax {
 			return
 		}
-		dir := fmt.Sprintf("/proc/%s/task/%s/", pid, thread.Name())
-		stat, _ := os.ReadFile(dir + "stat")
-		runnable, _ := parseStat(stat)
-		u.runnable = u.runnable || runnable
-		children, _ := os.ReadFile(dir + "children")
-		for child := range bytes.FieldsSeq(children) {
-			u.add(string(child))
+		stat, _ := thread.Stat()
+		u.runnable = u.runnable || stat.State == "R"
+		children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, thread.PID))
+		for word := range strings.FieldsSeq(string(children)) {
+			if child, err := strconv.Atoi(word); err == nil {
+				u.add(child)
+			}
 		}
 	}
-}
-
-// parseStat reads the state and the four CPU times from a stat file, whose format is in proc(5).
-func parseStat(stat []byte) (runnable bool, cpu time.Duration) {
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	if len(fields) < 15 {
-		return false, 0
-	}
-	for _, field := range fields[11:15] {
-		ticks, _ := strconv.ParseUint(string(field), 10, 32)
-		cpu += time.Duration(ticks) * clockTick
-	}
-	return string(fields[0]) == "R", cpu
 }

@@ -425,15 +425,11 @@ func TestDeadlineCountsOnlyBlockedTimeAndCPUTime(t *testing.T) {
 
 func FuzzReplies(f *testing.F) {
 	f.Add([]byte("{\"PID\":7}\n{\"Error\":\"a\\n\\u001b\"}\n"))
-	f.Add([]byte("7 (a) b) R 1 2 3 4 5 6 7 8 9 10 11 12 13 14"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		ours, theirs := net.Pipe()
 		defer ours.Close()
 		go func() { _, _ = theirs.Write(data); theirs.Close() }()
 		_, _ = (&worker{conn: ours}).receive(time.Time{})
-		if _, cpu := parseStat(data); cpu < 0 {
-			t.Errorf("CPU time %v", cpu)
-		}
 		text := printable(string(data))
 		if len(text) > DetailMax || !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl) {
 			t.Errorf("detail %q", text)

@@ -7,8 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -60,20 +58,18 @@ func checkLayer(path, subject string, depth int) error {
 // process saw it, so the name may lead nowhere, or to another file system. An overlay reports the size of its upper
 // one.
 func checkOverlay(path string, space *unix.Statfs_t, subject string, depth int) error {
-	options, err := superOptions(path)
+	mount, err := MountOf(path)
 	if err != nil {
 		return err
 	}
-	if slices.Contains(options, "volatile") || slices.Contains(options, "fsync=volatile") {
+	if mount.Option("volatile", "fsync=volatile") != "" {
 		return fmt.Errorf("%w, because %s that never syncs", ErrVolatile, subject)
 	}
-	for _, option := range options {
-		var upperSpace unix.Statfs_t
-		upper, isUpper := strings.CutPrefix(option, "upperdir=")
-		isVisible := isUpper && filepath.IsAbs(upper) && unix.Statfs(upper, &upperSpace) == nil
-		if isVisible && upperSpace.Type != unix.OVERLAYFS_SUPER_MAGIC && upperSpace.Blocks == space.Blocks {
-			return checkLayer(upper, subject+" on", depth-1)
-		}
+	var upperSpace unix.Statfs_t
+	upper := mount.Options["upperdir"]
+	isVisible := filepath.IsAbs(upper) && unix.Statfs(upper, &upperSpace) == nil
+	if isVisible && upperSpace.Type != unix.OVERLAYFS_SUPER_MAGIC && upperSpace.Blocks == space.Blocks {
+		return checkLayer(upper, subject+" on", depth-1)
 	}
 	return errors.New(subject + " whose upper directory is not visible")
 }
@@ -107,37 +103,4 @@ func checkDevice(dir, subject string, depth int) error {
 		}
 	}
 	return unknown
-}
-
-var (
-	mountID     = regexp.MustCompile(`(?m)^mnt_id:\s*(\d+)$`)
-	octalEscape = regexp.MustCompile(`\\[0-3][0-7]{2}`)
-)
-
-// superOptions returns the options of the file system that contains path. See proc_pid_mountinfo(5).
-func superOptions(path string) ([]string, error) {
-	fd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", path, err)
-	}
-	defer unix.Close(fd)
-	info, infoErr := os.ReadFile("/proc/self/fdinfo/" + strconv.Itoa(fd))
-	mounts, mountsErr := os.ReadFile("/proc/self/mountinfo")
-	if err := errors.Join(infoErr, mountsErr); err != nil {
-		return nil, fmt.Errorf("find the mount of %s: %w", path, err)
-	}
-	id := mountID.FindSubmatch(info)
-	for line := range strings.Lines(string(mounts)) {
-		if fields := strings.Fields(line); id != nil && len(fields) > 0 && fields[0] == string(id[1]) {
-			options := strings.Split(fields[len(fields)-1], ",")
-			for i := range options {
-				options[i] = octalEscape.ReplaceAllStringFunc(options[i], func(escape string) string {
-					code, _ := strconv.ParseUint(escape[1:], 8, 8) // The pattern allows only valid numbers.
-					return string([]byte{byte(code)})
-				})
-			}
-			return options, nil
-		}
-	}
-	return nil, fmt.Errorf("find the mount of %s: /proc/self/mountinfo does not list it", path)
 }

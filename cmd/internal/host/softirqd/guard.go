@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/config"
@@ -32,6 +33,7 @@ type Guard struct {
 	config           *config.Config
 	devices          []string // the interfaces of the rails when the daemon started
 	host             cpuset.Host
+	proc             procfs.FS
 	release, version string // the kernel's, as uname reports them
 	raise            func([]thread) error
 
@@ -56,7 +58,8 @@ func NewGuard(c *config.Config, record string) *Guard {
 	var kernel unix.Utsname
 	_ = unix.Uname(&kernel) // This fails only for a bad pointer.
 	g := &Guard{
-		config: c, devices: c.Devices(), host: cpuset.Local, raise: func(low []thread) error { return raise(record, low) },
+		config: c, devices: c.Devices(), host: cpuset.Local, proc: localProc(),
+		raise:   func(low []thread) error { return raise(record, low) },
 		release: unix.ByteSliceToString(kernel.Release[:]), version: unix.ByteSliceToString(kernel.Version[:]),
 	}
 	g.permanent = g.findPermanent()
@@ -76,7 +79,7 @@ func (g *Guard) findPermanent() (risks []Risk) {
 			continue
 		}
 		// The kernel creates the threads with normal priority, so assume that if they are hidden.
-		if threads, err := kernelThreads(g.host.Root, "napi/"+name+"-"); err != nil || lowest(threads) == 0 {
+		if threads, err := kernelThreads(g.proc, "napi/"+name+"-"); err != nil || lowest(threads) == 0 {
 			risks = append(risks, Risk{
 				fmt.Sprintf(
 					"a busy CPU can silence this node and cause its removal: %s processes packets in normal-priority threads (napi/%[1]s-*)",
@@ -129,13 +132,13 @@ func (g *Guard) refresh() error {
 	}
 	if receiving == g.receiving && g.threads != nil {
 		for i, t := range g.threads {
-			if current, ok := readThread(g.host.Root, "proc/"+strconv.Itoa(t.id)); ok {
+			if current, ok := readThread(g.proc, t.id); ok {
 				g.threads[i] = current
 			}
 		}
 		return nil
 	}
-	all, err := kernelThreads(g.host.Root, Prefix)
+	all, err := kernelThreads(g.proc, Prefix)
 	g.receiving, g.raised = receiving, false
 	g.threads = slices.DeleteFunc(all, func(t thread) bool {
 		cpu, err := strconv.Atoi(strings.TrimPrefix(t.name, Prefix))
@@ -174,7 +177,7 @@ func (g *Guard) searchBlocker(now time.Time) {
 		return
 	}
 	g.searchedAt = now
-	for _, job := range busyRealtime(g.host.Root) {
+	for _, job := range busyRealtime(g.proc) {
 		if i := slices.IndexFunc(waiting, func(t thread) bool { return t.cpu == job.cpu && t.priority <= job.priority }); i >= 0 {
 			g.blocked = observation{blockedBy(job, waiting[i].priority), now}
 			return
@@ -206,7 +209,7 @@ func (g *Guard) Predict() []Risk {
 		risks = append(risks, Risk{fmt.Sprintf("%son Linux %s, packets may wait for ksoftirqd, which has priority %d", silences, g.release, ceiling),
 			fmt.Sprintf("keep jobs below that priority, or set ksoftirqd = %q", config.KsoftirqdAuto)})
 	}
-	jobs := busyRealtime(g.host.Root)
+	jobs := busyRealtime(g.proc)
 	if i := slices.IndexFunc(jobs, func(job thread) bool { return job.priority >= ceiling }); i >= 0 {
 		risks = append(risks, blockedBy(jobs[i], ceiling))
 	}

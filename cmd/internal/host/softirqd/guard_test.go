@@ -2,13 +2,17 @@ package softirqd
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
-	"testing/fstest"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/host/cpuset"
+	"rollcall/tests/must"
 )
 
 // statOf returns the stat file of a thread.
@@ -20,13 +24,21 @@ func statOf(t thread) string {
 	if t.kernel {
 		parent = 2
 	}
-	return fmt.Sprintf("%d (%s) %s %d %s%d %d 1 0\n", t.id, t.name, state, parent, strings.Repeat("0 ", 34), t.cpu, t.priority)
+	return fmt.Sprintf("%d (%s) %s %d %s%d %d 1 0 0 0\n", t.id, t.name, state, parent, strings.Repeat("0 ", 34), t.cpu, t.priority)
 }
 
 // fakeHost is the /proc, /sys and /etc of a host with CPUs 0 and 1001, and their ksoftirqd threads 10 and 1011.
-type fakeHost struct{ fstest.MapFS }
+type fakeHost struct {
+	t    *testing.T
+	dir  string
+	proc procfs.FS
+}
 
-func (h fakeHost) write(path, text string) { h.MapFS[path] = &fstest.MapFile{Data: []byte(text)} }
+func (h fakeHost) write(path, text string) {
+	path = filepath.Join(h.dir, path)
+	must.Do(h.t, os.MkdirAll(filepath.Dir(path), 0o700))
+	must.Do(h.t, os.WriteFile(path, []byte(text), 0o600))
+}
 
 func (h fakeHost) put(t thread) {
 	h.write(fmt.Sprintf("proc/%d/stat", t.id), statOf(t))
@@ -42,11 +54,14 @@ func job(priority int) thread {
 	return thread{id: 1 << 23, name: "solver", runnable: true, priority: priority}
 }
 
-func newFake(mode string) (*Guard, fakeHost) {
-	h := fakeHost{fstest.MapFS{}}
+func newFake(t *testing.T, mode string) (*Guard, fakeHost) {
+	h := fakeHost{t: t, dir: t.TempDir()}
 	h.write("sys/devices/system/cpu/online", "0,1001")
 	h.put(ksoftirqd(0, 0, false))
 	h.put(ksoftirqd(1001, 0, false))
+	proc, err := procfs.NewFS(filepath.Join(h.dir, "proc"))
+	must.Do(t, err)
+	h.proc = proc
 	raise := func(low []thread) error {
 		for _, t := range low {
 			t.priority = Priority
@@ -55,7 +70,7 @@ func newFake(mode string) (*Guard, fakeHost) {
 		return nil
 	}
 	c := &config.Config{Ksoftirqd: mode, Interfaces: []string{"eth0"}}
-	return &Guard{config: c, devices: c.Interfaces, host: cpuset.Host{Root: h}, release: "5.14.0", raise: raise}, h
+	return &Guard{config: c, devices: c.Interfaces, host: cpuset.Host{Root: os.DirFS(h.dir)}, proc: proc, release: "5.14.0", raise: raise}, h
 }
 
 // expect fails the test unless there is one risk for each text, which contains it.
@@ -72,19 +87,19 @@ func expect(t *testing.T, risks []Risk, texts ...string) {
 }
 
 func TestGuardRaisesLoweredThreadsAgain(t *testing.T) {
-	g, h := newFake(config.KsoftirqdAuto)
+	g, h := newFake(t, config.KsoftirqdAuto)
 	now := time.Now()
 	expect(t, g.Check(now))
 	h.put(ksoftirqd(0, 2, false))
 	expect(t, g.Check(now), "lowered ksoftirqd to priority 2")
-	if threads, _ := kernelThreads(h, Prefix); lowest(threads) != Priority {
+	if threads, _ := kernelThreads(h.proc, Prefix); lowest(threads) != Priority {
 		t.Errorf("the threads are %+v", threads)
 	}
 	expect(t, g.Check(now.Add(shownFor)))
 }
 
 func TestGuardSparesIsolatedCPUsWithoutPackets(t *testing.T) {
-	g, h := newFake(config.KsoftirqdAuto)
+	g, h := newFake(t, config.KsoftirqdAuto)
 	h.write("sys/devices/system/cpu/isolated", "1001")
 	h.write("sys/class/net/eth0/device/msi_irqs/9", "")
 	for _, c := range []struct {
@@ -93,14 +108,14 @@ func TestGuardSparesIsolatedCPUsWithoutPackets(t *testing.T) {
 	}{{"0", 0}, {"1001", Priority}} {
 		h.write("proc/irq/9/effective_affinity_list", c.interrupted)
 		expect(t, g.Check(time.Now()))
-		if got, _ := readThread(h, "proc/1011"); got.priority != c.want {
+		if got, _ := readThread(h.proc, 1011); got.priority != c.want {
 			t.Errorf("with the interrupt on CPU %s, the isolated CPU's thread has priority %d", c.interrupted, got.priority)
 		}
 	}
 }
 
 func TestGuardNamesTheJobThatBlocksPackets(t *testing.T) {
-	g, h := newFake(config.KsoftirqdAuto)
+	g, h := newFake(t, config.KsoftirqdAuto)
 	now := time.Now()
 	h.put(ksoftirqd(0, Priority, true))
 	h.put(job(98))
@@ -112,7 +127,7 @@ func TestGuardNamesTheJobThatBlocksPackets(t *testing.T) {
 }
 
 func TestGuardLeavesThreadsAlone(t *testing.T) {
-	g, h := newFake(config.KsoftirqdLeave)
+	g, h := newFake(t, config.KsoftirqdLeave)
 	expect(t, g.Check(time.Now()), "which has normal priority")
 	expect(t, g.Predict(), "which has normal priority")
 	h.put(ksoftirqd(0, 2, false))
@@ -124,7 +139,7 @@ func TestGuardLeavesThreadsAlone(t *testing.T) {
 }
 
 func TestPredictReadsLimitsOfUsers(t *testing.T) {
-	g, h := newFake(config.KsoftirqdAuto)
+	g, h := newFake(t, config.KsoftirqdAuto)
 	h.write("etc/security/limits.conf", "# * - rtprio 99\nroot - rtprio 99\n@audio - rtprio 95\n* - nofile 4096\n")
 	expect(t, g.Predict())
 	h.write("etc/security/limits.d/realtime.conf", "@realtime\t-\trtprio\t99 # tuned\r\n")
@@ -132,18 +147,18 @@ func TestPredictReadsLimitsOfUsers(t *testing.T) {
 }
 
 func TestGuardExplainsHiddenThreads(t *testing.T) {
-	g, h := newFake(config.KsoftirqdAuto)
-	delete(h.MapFS, "proc/10/stat")
-	delete(h.MapFS, "proc/1011/stat")
+	g, h := newFake(t, config.KsoftirqdAuto)
+	must.Do(t, os.Remove(filepath.Join(h.dir, "proc/10/stat")))
+	must.Do(t, os.Remove(filepath.Join(h.dir, "proc/1011/stat")))
 	expect(t, g.Check(time.Now()), "PID namespace")
-	h.write("proc/self/mounts", "proc /proc proc rw,nosuid,relatime,gid=27,hidepid=invisible 0 0\n")
+	h.write("proc/self/mountinfo", "22 1 0:21 / /proc rw,nosuid,relatime - proc proc rw,gid=27,hidepid=invisible\n")
 	expect(t, g.Check(time.Now()), "SupplementaryGroups=27")
 }
 
 // TestPredictIncludesPermanentRisks covers `rollcall doctor`, which must report them without a daemon on any kernel.
 func TestPredictIncludesPermanentRisks(t *testing.T) {
 	for _, release := range []string{"6.1.0", "6.12.0"} {
-		g, h := newFake(config.KsoftirqdAuto)
+		g, h := newFake(t, config.KsoftirqdAuto)
 		h.write("sys/class/net/eth0/threaded", "1\n")
 		h.put(thread{id: 70, name: "napi/eth0-8193", kernel: true})
 		g.release, g.permanent = release, g.findPermanent()
@@ -155,7 +170,7 @@ func TestPredictIncludesPermanentRisks(t *testing.T) {
 }
 
 func TestPermanentRisks(t *testing.T) {
-	g, h := newFake(config.KsoftirqdAuto)
+	g, h := newFake(t, config.KsoftirqdAuto)
 	napi := thread{id: 70, name: "napi/eth0-8193", kernel: true}
 	h.put(napi)
 	h.write("sys/class/net/eth0/threaded", "0\n")

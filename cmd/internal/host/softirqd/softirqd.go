@@ -17,7 +17,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"rollcall/cmd/internal/host/cpuset"
 	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/host/schedule"
 )
@@ -82,7 +81,7 @@ func Restore(record string) (bool, error) {
 	if err != nil || len(before) == 0 {
 		return false, err
 	}
-	threads, err := kernelThreads(cpuset.Local.Root, Prefix)
+	threads, err := kernelThreads(localProc(), Prefix)
 	for _, t := range threads {
 		if had, ok := before[t.name]; ok && err == nil {
 			err = had.ApplyToPID(t.id)

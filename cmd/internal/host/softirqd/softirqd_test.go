@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"rollcall/cmd/internal/host/cpuset"
+	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/host/schedule"
 	"rollcall/tests/must"
 )
@@ -23,32 +23,21 @@ func TestNeeded(t *testing.T) {
 }
 
 // A process cannot pass as a kernel thread by choosing its name, even with parentheses.
-func TestParseThread(t *testing.T) {
+func TestReadThread(t *testing.T) {
+	_, h := newFake(t, config.KsoftirqdAuto)
 	for _, want := range []thread{
 		{id: 15, name: "ksoftirqd/3", kernel: true, cpu: 3, priority: 99},
 		{id: 915, name: "ksoftirqd/0", runnable: true},
 		{id: 915, name: "ksoftirqd/0) S 2 "},
 	} {
-		if got, ok := parseThread(statOf(want)); got != want || !ok {
+		h.put(want)
+		if got, ok := readThread(h.proc, want.id); got != want || !ok {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}
-	if own, ok := readThread(cpuset.Local.Root, "proc/self"); !ok || own.id != os.Getpid() || own.kernel {
+	if own, ok := readThread(localProc(), os.Getpid()); !ok || own.id != os.Getpid() || own.kernel {
 		t.Errorf("this process is %+v", own)
 	}
-}
-
-func FuzzParseThread(f *testing.F) {
-	for _, stat := range []string{"", "15 (ksoftirqd/0", "15 (ksoftirqd/0)", statOf(thread{id: 1})} {
-		f.Add(stat)
-	}
-	f.Fuzz(func(t *testing.T, stat string) {
-		if first, ok := parseThread(stat); ok {
-			if second, _ := parseThread(statOf(first)); second != first {
-				t.Errorf("%+v became %+v", first, second)
-			}
-		}
-	})
 }
 
 // TestRestoreUndoesRaise checks that Restore brings back the original policies, even after a second Raise.
@@ -63,11 +52,11 @@ func TestRestoreUndoesRaise(t *testing.T) {
 	if done, err := Restore(record); done || err != nil {
 		t.Errorf("restored without a record: %v, %v", done, err)
 	}
-	threads, err := kernelThreads(cpuset.Local.Root, Prefix)
+	threads, err := kernelThreads(localProc(), Prefix)
 	must.Do(t, err)
 	for range 2 { // The second call stands for a second daemon.
 		must.Do(t, raise(record, threads))
-		if now, err := kernelThreads(cpuset.Local.Root, Prefix); lowest(now) != Priority || err != nil {
+		if now, err := kernelThreads(localProc(), Prefix); lowest(now) != Priority || err != nil {
 			t.Errorf("the lowest has priority %d, %v", lowest(now), err)
 		}
 	}
@@ -85,7 +74,7 @@ func TestRestoreUndoesRaise(t *testing.T) {
 
 func policies() (map[string]schedule.Policy, error) {
 	all := map[string]schedule.Policy{}
-	threads, err := kernelThreads(cpuset.Local.Root, Prefix)
+	threads, err := kernelThreads(localProc(), Prefix)
 	for _, t := range threads {
 		if all[t.name], err = schedule.PolicyOf(t.id); err != nil {
 			break

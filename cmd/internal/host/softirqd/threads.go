@@ -2,11 +2,10 @@ package softirqd
 
 import (
 	"fmt"
-	"io/fs"
 	"os"
-	"regexp"
-	"strconv"
 	"strings"
+
+	"github.com/prometheus/procfs"
 )
 
 // thread is what the file stat in /proc says about a thread.
@@ -19,38 +18,32 @@ type thread struct {
 	priority int  // the real-time priority, or 0
 }
 
-// parseThread parses the content of a stat file, whose fields proc(5) describes.
-func parseThread(stat string) (t thread, ok bool) {
-	const state, parent, processor, priority = 0, 1, 36, 37 // indexes of the fields after the name
-	open, end := strings.IndexByte(stat, '('), strings.LastIndexByte(stat, ')')
-	if open < 0 || end < open {
-		return thread{}, false
-	}
-	fields := strings.Fields(stat[end+1:])
-	if len(fields) <= priority {
-		return thread{}, false
-	}
-	t = thread{name: stat[open+1 : end], kernel: fields[parent] == "2", runnable: fields[state] == "R"}
-	t.id, _ = strconv.Atoi(strings.TrimSpace(stat[:open]))
-	t.cpu, _ = strconv.Atoi(fields[processor])
-	t.priority, _ = strconv.Atoi(fields[priority])
-	return t, t.id > 0
+// localProc returns this host's /proc. If that directory is missing, no thread is visible.
+func localProc() procfs.FS {
+	proc, _ := procfs.NewDefaultFS()
+	return proc
 }
 
-// readThread reads the thread whose directory is dir. It returns false if the thread has exited.
-func readThread(root fs.FS, dir string) (thread, bool) {
-	stat, _ := fs.ReadFile(root, dir+"/stat")
-	return parseThread(string(stat))
+// readThread reads a kernel thread, or the main thread of a process. It returns false if the thread has exited.
+func readThread(proc procfs.FS, id int) (thread, bool) {
+	p, err := proc.Proc(id)
+	if err != nil {
+		return thread{}, false
+	}
+	return stateOf(p)
 }
 
-// threadsIn returns the threads that have a directory in dir.
-func threadsIn(root fs.FS, dir string) (all []thread) {
-	entries, _ := fs.ReadDir(root, dir)
-	for _, e := range entries {
-		if first := e.Name()[0]; first < '1' || first > '9' {
-			continue
-		}
-		if t, ok := readThread(root, dir+"/"+e.Name()); ok {
+// stateOf returns the current state of a thread, or false if it has exited.
+func stateOf(p procfs.Proc) (thread, bool) {
+	s, err := p.Stat()
+	t := thread{id: s.PID, name: s.Comm, kernel: s.PPID == 2, runnable: s.State == "R", cpu: int(s.Processor), priority: int(s.RTPriority)}
+	return t, err == nil
+}
+
+// statesOf returns the current state of the threads in a list. It omits those that have exited.
+func statesOf(list procfs.Procs) (all []thread) {
+	for _, p := range list {
+		if t, ok := stateOf(p); ok {
 			all = append(all, t)
 		}
 	}
@@ -58,36 +51,39 @@ func threadsIn(root fs.FS, dir string) (all []thread) {
 }
 
 // kernelThreads returns the kernel threads whose names start with prefix, or an error if none is visible.
-func kernelThreads(root fs.FS, prefix string) (found []thread, err error) {
-	for _, t := range threadsIn(root, "proc") {
+func kernelThreads(proc procfs.FS, prefix string) (found []thread, err error) {
+	all, _ := proc.AllProcs() // whyHidden explains an empty list.
+	for _, t := range statesOf(all) {
 		if t.kernel && strings.HasPrefix(t.name, prefix) {
 			found = append(found, t)
 		}
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("no %s* thread is visible, because %s", prefix, whyHidden(root))
+		return nil, fmt.Errorf("no %s* thread is visible, because %s", prefix, whyHidden(proc))
 	}
 	return found, nil
 }
 
-// hidingMount matches the mount of a /proc that hides processes from all but one group, whose ID it captures.
-var hidingMount = regexp.MustCompile(`(?m)^\S+ /proc proc \S*\bgid=(\d+)\S*\bhidepid=`)
-
-func whyHidden(root fs.FS) string {
-	mounts, _ := fs.ReadFile(root, "proc/self/mounts")
-	if m := hidingMount.FindSubmatch(mounts); m != nil {
-		return fmt.Sprintf("/proc is mounted with hidepid and the service lacks SupplementaryGroups=%s", m[1])
+// whyHidden says why no kernel thread is visible. With hidepid, /proc shows them only to the group in its option gid.
+func whyHidden(proc procfs.FS) string {
+	mounts, _ := proc.GetMounts()
+	for _, m := range mounts {
+		if group := m.SuperOptions["gid"]; m.MountPoint == "/proc" && group != "" && m.SuperOptions["hidepid"] != "" {
+			return "/proc is mounted with hidepid and the service lacks SupplementaryGroups=" + group
+		}
 	}
 	return "this process is not in the host's PID namespace"
 }
 
 // busyRealtime returns the runnable real-time threads of other programs.
-func busyRealtime(root fs.FS) (found []thread) {
-	for _, process := range threadsIn(root, "proc") {
+func busyRealtime(proc procfs.FS) (found []thread) {
+	processes, _ := proc.AllProcs()
+	for _, process := range statesOf(processes) {
 		if process.kernel || process.id == os.Getpid() {
 			continue
 		}
-		for _, t := range threadsIn(root, fmt.Sprintf("proc/%d/task", process.id)) {
+		threads, _ := proc.AllThreads(process.id) // The process may have exited.
+		for _, t := range statesOf(threads) {
 			if t.runnable && t.priority > 0 {
 				found = append(found, t)
 			}

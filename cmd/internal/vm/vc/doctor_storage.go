@@ -2,15 +2,13 @@ package vc
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/cli/doctor"
+	"rollcall/cmd/internal/host/disk"
 	"rollcall/cmd/internal/vm/vmhost"
 )
 
@@ -53,8 +51,11 @@ func checkSharedDisks(disks string) (none doctor.Result) {
 				"mount it, or correct disks in the [virtual] table",
 			)
 		}
-		mounts, _ := os.ReadFile("/proc/self/mounts")
-		return judgeLocks(resolved, string(mounts))
+		mount, err := disk.MountOf(resolved)
+		if err != nil {
+			return doctor.Note("machines", "cannot check the mount options of the shared disks: "+err.Error(), "")
+		}
+		return judgeLocks(mount)
 	})
 }
 
@@ -66,60 +67,29 @@ func checkLockTest(dir, disks string) (none doctor.Result) {
 	return none
 }
 
-// mount is one line of /proc/self/mounts.
-type mount struct {
-	point, fsType string
-	options       []string
-}
-
-// mountEscapes decodes the characters that the kernel escapes in /proc/self/mounts.
-var mountEscapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-
-// mountOf returns the mount that contains path. mounts has the format of /proc/self/mounts.
-func mountOf(path, mounts string) (found mount) {
-	for line := range strings.Lines(mounts) {
-		if f := strings.Fields(line); len(f) > 3 {
-			point := mountEscapes.Replace(f[1])
-			if within, err := filepath.Rel(point, path); err == nil && filepath.IsLocal(within) && len(point) >= len(found.point) {
-				found = mount{point, f[2], strings.Split(f[3], ",")}
-			}
-		}
-	}
-	return found
-}
-
-// option returns the first of the named options that the mount has, or "".
-func (m *mount) option(names ...string) string {
-	if i := slices.IndexFunc(names, func(name string) bool { return slices.Contains(m.options, name) }); i >= 0 {
-		return names[i]
-	}
-	return ""
-}
-
-// judgeLocks reports the most serious way in which the mount that contains disks endangers VMs. QEMU protects each disk
+// judgeLocks reports the most serious way in which the mount of the shared disks endangers VMs. QEMU protects each disk
 // with a POSIX lock. The options are described in nfs(5) and mount.lustre(8).
-func judgeLocks(disks, mounts string) (none doctor.Result) {
-	m := mountOf(disks, mounts)
+func judgeLocks(m *disk.Mount) (none doctor.Result) {
 	note := func(problem, remedy string) doctor.Result {
-		return doctor.Note("machines", m.point+problem, remedy)
+		return doctor.Note("machines", m.Point+problem, remedy)
 	}
 	const twoWriters = ", so two hosts could write to the same VM disk"
-	if o := m.option("nolock", "local_lock=all", "local_lock=posix"); o != "" {
+	if o := m.Option("nolock", "local_lock=all", "local_lock=posix"); o != "" {
 		return note(" is mounted with "+o+twoWriters, "mount it without that option")
 	}
-	switch m.fsType {
+	switch m.Type {
 	case "lustre":
-		if m.option("localflock") != "" {
+		if m.Option("localflock") != "" {
 			return note(" is mounted with localflock"+twoWriters, "mount it with flock instead")
 		}
-		if m.option("flock") == "" { // Older clients list no option if locks are off.
+		if m.Option("flock") == "" { // Older clients list no option if locks are off.
 			return note(" is mounted without flock, so QEMU cannot lock VM disks", "mount it with flock")
 		}
 	case "nfs", "nfs4":
-		if o := m.option("soft", "softerr"); o != "" {
+		if o := m.Option("soft", "softerr"); o != "" {
 			return note(" is mounted with "+o+", so an outage of the server can corrupt VM disks", "mount it with hard")
 		}
-		if m.option("vers=2", "vers=3") != "" {
+		if m.Option("vers=2", "vers=3") != "" {
 			return note(" uses NFS 3 or older, which keeps the locks of a crashed host until that host boots, so its VMs start nowhere else",
 				"mount it with vers=4.2")
 		}

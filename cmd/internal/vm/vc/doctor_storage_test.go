@@ -3,6 +3,8 @@ package vc
 import (
 	"strings"
 	"testing"
+
+	"rollcall/cmd/internal/host/disk"
 )
 
 func TestDoctorWarnsOfUntrustedMounts(t *testing.T) {
@@ -20,8 +22,13 @@ func TestDoctorWarnsOfUntrustedMounts(t *testing.T) {
 		"lustre rw":                              "without flock",
 		"ceph rw,name=admin":                     "",
 	} {
-		f := judgeLocks("/srv/vm disks/a",
-			"/dev/vda1 / ext4 rw 0 0\nsystemd-1 /srv/vm\\040disks autofs rw 0 0\nstore:/x /srv/vm\\040disks "+mounted+" 0 0\n")
+		fsType, options, _ := strings.Cut(mounted, " ")
+		mount := &disk.Mount{Point: "/srv", Type: fsType, Options: map[string]string{}}
+		for option := range strings.SplitSeq(options, ",") {
+			name, value, _ := strings.Cut(option, "=")
+			mount.Options[name] = value
+		}
+		f := judgeLocks(mount)
 		if (f.Verdict == "") != (want == "") || !strings.Contains(f.What, want) {
 			t.Errorf("%s: %+v, want %q", mounted, f, want)
 		}

@@ -55,16 +55,6 @@ func TestJudgeLabel(t *testing.T) {
 	}
 }
 
-func TestJudgeLocks(t *testing.T) {
-	const mounts = "/dev/vda1 / ext4 rw 0 0\nnfs:/a /srv nfs4 rw,vers=4.2,local_lock=none 0 0\n" +
-		"nfs:/b /srv/old nfs rw,vers=3,nolock,local_lock=all 0 0\n"
-	for disks, warns := range map[string]bool{"/srv/machines": false, "/srv/old/machines": true, "/srv/old": true, "/srv/older": false} {
-		if f := judgeLocks(disks, mounts); (f.Verdict != "") != warns {
-			t.Errorf("%s: %+v", disks, f)
-		}
-	}
-}
-
 func TestDoctorReportsVMHostThatCannotFence(t *testing.T) {
 	for hosts, want := range map[string]bool{"n1": false, "n1 n2": true, "n2 n3": false} {
 		c := &config.Config{Node: "n1", Attach: plane.AttachSocket, Virtual: config.Virtual{Hosts: strings.Fields(hosts)}}

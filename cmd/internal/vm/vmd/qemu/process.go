@@ -8,9 +8,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
+	"strconv"
 	"syscall"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"rollcall/cmd/internal/host/disk"
 )
@@ -38,21 +40,23 @@ func inspect(pid int) (_ process, exited bool, _ error) {
 	if err != nil {
 		return process{}, false, err
 	}
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	stat, err := readStat(pid)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
 		err = errNoProcess
 	}
 	if err != nil {
 		return process{}, false, err
 	}
-	// These are field numbers in proc_pid_stat(5). Field 2 is in parentheses and may contain spaces.
-	const state, threads, startTime = 3, 20, 22
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-	if len(fields) <= startTime-state {
-		return process{}, false, fmt.Errorf("/proc/%d/stat: %d fields", pid, len(fields))
+	exited = stat.State == "X" || (stat.State == "Z" && stat.NumThreads == 1)
+	return process{pid, strconv.FormatUint(stat.Starttime, 10), string(bytes.TrimSpace(boot))}, exited, nil
+}
+
+func readStat(pid int) (procfs.ProcStat, error) {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return procfs.ProcStat{}, err
 	}
-	exited = fields[0] == "X" || fields[0] == "Z" && fields[threads-state] == "1"
-	return process{pid, fields[startTime-state], string(bytes.TrimSpace(boot))}, exited, nil
+	return p.Stat()
 }
 
 // processFile, in a VM's directory, holds the identity of the VM's QEMU process.
