@@ -67,6 +67,7 @@ var modules = map[string][]string{
 		"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/term",
 	},
 	"cmd/internal/health/prober": {"github.com/cilium/ebpf", "github.com/vishvananda/netlink"},
+	"cmd/internal/host/textfile": {"golang.org/x/text"},
 	"cmd/internal/job/shell":     {"mvdan.cc/sh/v3"},
 	"cmd/internal/vm/vmd": {
 		"github.com/cavaliergopher/cpio", "github.com/cilium/ebpf/rlimit", "github.com/digitalocean/go-libvirt", "github.com/godbus/dbus/v5",

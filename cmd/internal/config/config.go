@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rollcall/cmd/internal/host/cpuset"
+	"rollcall/cmd/internal/host/textfile"
 	"rollcall/control/rules"
 )
 
@@ -223,7 +224,7 @@ func Sections(path string) (head string, groups []string, err error) {
 	}
 	sections := []string{""}
 	above := "" // These comment lines may belong to the next group.
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(string(textfile.Decode(text))) {
 		last := &sections[len(sections)-1]
 		switch {
 		case groupHeader.MatchString(line):
@@ -249,6 +250,7 @@ func parse(path string, text []byte, flags map[string]string, purpose purpose) (
 	if len(text) > fileMax {
 		return c.partial(), fmt.Errorf("%s: longer than %d bytes; fold node names into hostlists such as cn[001-064]", path, fileMax)
 	}
+	text = textfile.Decode(text)
 	p := &problems{path: path, lines: bytes.Split(text, []byte("\n")), flags: flags, purpose: purpose}
 	for i, l := range p.lines {
 		if len(l) > LineMax {

@@ -143,8 +143,8 @@ nodes = "cn[7-8]"
 		}
 		expect := func(want string) {
 			t.Helper()
-			if got, err := os.ReadFile(file); err != nil || string(got) != text(want) {
-				t.Errorf("%v, got\n%q\nwant\n%q", err, got, text(want))
+			if got, err := os.ReadFile(file); err != nil || string(got) != strings.ReplaceAll(want, "\n", ends) {
+				t.Errorf("%v, got\n%q\nwant\n%q", err, got, want)
 			}
 		}
 		generate("cn[1-8]", "")

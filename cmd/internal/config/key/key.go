@@ -20,6 +20,7 @@ import (
 	"os"
 
 	"rollcall/cmd/internal/host/disk"
+	"rollcall/cmd/internal/host/textfile"
 	"rollcall/dataplane/wire"
 )
 
@@ -60,7 +61,7 @@ func (k Key) next() Key {
 // may change.
 func Parse(text []byte) (Ring, error) {
 	var r Ring
-	text = bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff")))
+	text = bytes.TrimSpace(textfile.Decode(text))
 	for line := range bytes.SplitSeq(text, []byte("\n")) {
 		k, err := parseLine(bytes.TrimSpace(line))
 		if err != nil {

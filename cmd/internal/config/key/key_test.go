@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"rollcall/cmd/internal/host/textfile"
 	"rollcall/tests/must"
 )
 
@@ -146,7 +147,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		want := strings.Join(strings.Fields(strings.ToLower(strings.TrimPrefix(string(text), "\ufeff"))), "\n")
+		want := strings.Join(strings.Fields(strings.ToLower(string(textfile.Decode(text)))), "\n")
 		var lines []string
 		for _, k := range r {
 			lines = append(lines, fmt.Sprintf("%s%x", prefix, k.Bytes()))

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 
+	"rollcall/cmd/internal/host/textfile"
 	"rollcall/view/hostlist"
 )
 
@@ -65,11 +66,12 @@ func Parse(text []byte) (*File, error) {
 	}
 	var f File
 	number := 0
-	for raw := range bytes.Lines(text) {
+	for raw := range bytes.Lines(textfile.Decode(text)) {
 		number++
 		if len(bytes.TrimRight(raw, "\r\n")) > LineMax {
 			return nil, fmt.Errorf("line %d is longer than the limit of %d bytes", number, LineMax)
 		}
+		// Concatenated files have a byte order mark on any line.
 		content, _, _ := strings.Cut(strings.TrimPrefix(string(raw), "\ufeff"), "#")
 		if content = strings.TrimSpace(content); content == "" {
 			continue

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"mvdan.cc/sh/v3/syntax"
+
+	"rollcall/cmd/internal/host/textfile"
 )
 
 const (
@@ -112,7 +114,7 @@ func (s Script) Has(condition func(Command) bool) bool { return slices.ContainsF
 // line by itself, and takes a line with an error for a single command. Up to that error, here-documents are data.
 func Parse(text string) Script {
 	r := &reader{parser: syntax.NewParser(), variables: map[string]string{}, budget: expansionMax}
-	text = strings.TrimPrefix(text[:min(len(text), SizeMax)], "\ufeff")
+	text = string(textfile.Decode([]byte(text[:min(len(text), SizeMax)])))
 	r.read(fromCShell(strings.ReplaceAll(text, "\r\n", "\n")), Context{IsLast: true})
 	return r.commands
 }

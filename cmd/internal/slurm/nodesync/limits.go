@@ -12,6 +12,7 @@ import (
 	"github.com/BurntSushi/toml"
 
 	"rollcall/cmd/internal/host/disk"
+	"rollcall/cmd/internal/host/textfile"
 	"rollcall/view"
 )
 
@@ -81,7 +82,7 @@ func ReadLimits(path string) (Limits, error) {
 }
 
 func (l *Limits) parse(text []byte) error {
-	meta, err := toml.Decode(string(text), l)
+	meta, err := toml.Decode(string(textfile.Decode(text)), l)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"rollcall/cmd/internal/host/textfile"
 )
 
 // Image describes a disk image.
@@ -131,8 +133,7 @@ func UserData(images, path string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read user data: %w", err)
 	}
-	// Some editors write a byte order mark, which cloud-init does not expect.
-	text = bytes.TrimPrefix(text, []byte("\ufeff"))
+	text = textfile.Decode(text) // cloud-init expects UTF-8 without a byte order mark.
 	if err := checkUserData(text); err != nil {
 		return nil, fmt.Errorf("user data %s: %w", path, err)
 	}

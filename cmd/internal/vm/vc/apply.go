@@ -19,6 +19,7 @@ import (
 	"rollcall/cmd/internal/cli/command"
 	"rollcall/cmd/internal/config"
 	"rollcall/cmd/internal/host/names"
+	"rollcall/cmd/internal/host/textfile"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -265,7 +266,7 @@ func readSpec(from io.Reader, dir string) (_ *publish.VirtualSpec, given []strin
 		Count, CPUs int
 		MaxPerHost  int `toml:"max_per_host"`
 	}{Count: 1, CPUs: 1, Memory: defaultMemory, Disk: "0", Wait: "0s"}
-	meta, err := toml.Decode(string(text), &file)
+	meta, err := toml.Decode(string(textfile.Decode(text)), &file)
 	if syntax := (toml.ParseError{}); errors.As(err, &syntax) {
 		return nil, nil, fmt.Errorf("line %d: %s", syntax.Position.Line, syntax.Message)
 	}

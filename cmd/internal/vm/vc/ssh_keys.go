@@ -12,8 +12,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"unicode/utf16"
 
+	"rollcall/cmd/internal/host/textfile"
 	"rollcall/view/publish"
 )
 
@@ -70,7 +70,7 @@ func readSSHKeys(dir, path string) (string, error) {
 // parseSSHKeys returns the distinct public keys in the text of a .pub or authorized_keys file, one on each line. Its
 // errors never quote the text, which may be secret.
 func parseSSHKeys(file []byte) (string, error) {
-	text := decodeText(file)
+	text := string(textfile.Decode(file))
 	switch {
 	case len(file) > sshKeyFileMax:
 		return "", fmt.Errorf("longer than %d bytes", sshKeyFileMax)
@@ -99,18 +99,6 @@ func parseSSHKeys(file []byte) (string, error) {
 			len(joined), publish.VirtualSSHKeysMax)
 	}
 	return joined, nil
-}
-
-// decodeText converts UTF-16 with a byte order mark, which is what PowerShell writes, and returns other text unchanged.
-func decodeText(file []byte) string {
-	if !bytes.HasPrefix(file, []byte("\xff\xfe")) {
-		return string(file)
-	}
-	units := make([]uint16, len(file)/2)
-	for i := range units {
-		units[i] = binary.LittleEndian.Uint16(file[2*i:])
-	}
-	return string(utf16.Decode(units))
 }
 
 // printableASCII is a mapping for strings.Map. It drops byte order marks, which concatenated files have on any line,

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"rollcall/cmd/internal/host/names"
+	"rollcall/cmd/internal/host/textfile"
 	"rollcall/control/rules"
 	"rollcall/view/hostlist"
 )
@@ -278,9 +279,9 @@ var wrongFiles = []struct {
 	{slurmConfLine, "is a slurm.conf; use the topology.conf next to it, or list the nodes with --from hostlist"},
 }
 
-// normalize converts all line endings to \n, and removes a byte order mark.
+// normalize decodes the contents of a file, and converts all line endings to \n.
 func normalize(text string) string {
-	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(text, "\ufeff"))
+	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(textfile.Decode([]byte(text))))
 }
 
 // decode normalizes a topology. It fails if the text is some other kind of file.

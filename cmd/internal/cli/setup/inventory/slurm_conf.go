@@ -71,6 +71,7 @@ type confReader struct {
 func (r *confReader) parseFile(path, text string) error {
 	r.files++
 	r.bytes += len(text)
+	text = normalize(text)
 	switch {
 	case r.files > slurmFilesMax:
 		return fmt.Errorf("%s: slurm.conf includes more than %d files; check whether a file includes itself", path, slurmFilesMax)
@@ -79,7 +80,7 @@ func (r *confReader) parseFile(path, text string) error {
 	case strings.ContainsRune(text, 0):
 		return fmt.Errorf("%s is not UTF-8 text; save it as UTF-8", path)
 	}
-	for _, l := range linesOf(normalize(text)) {
+	for _, l := range linesOf(text) {
 		if file := include.FindStringSubmatch(strings.TrimSpace(l.text)); file != nil {
 			included := r.locate(file[1])
 			text, err := r.read(included)
