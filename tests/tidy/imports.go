@@ -69,6 +69,7 @@ var modules = map[string][]string{
 	"cmd/internal/health/prober": {"github.com/cilium/ebpf", "github.com/vishvananda/netlink"},
 	"cmd/internal/host/textfile": {"golang.org/x/text"},
 	"cmd/internal/job/shell":     {"mvdan.cc/sh/v3"},
+	"cmd/internal/vm/vc":         {"golang.org/x/crypto/ssh"},
 	"cmd/internal/vm/vmd": {
 		"github.com/cavaliergopher/cpio", "github.com/cilium/ebpf/rlimit", "github.com/digitalocean/go-libvirt", "github.com/godbus/dbus/v5",
 		"github.com/kdomanski/iso9660", "github.com/vishvananda/netlink", "libvirt.org/go/libvirtxml",

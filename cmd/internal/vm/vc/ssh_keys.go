@@ -2,9 +2,6 @@ package vc
 
 import (
 	"bytes"
-	"crypto/sha256"
-	"encoding/base64"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"golang.org/x/crypto/ssh"
 
 	"rollcall/cmd/internal/host/textfile"
 	"rollcall/view/publish"
@@ -86,6 +85,9 @@ func parseSSHKeys(file []byte) (string, error) {
 			continue
 		}
 		if sshKeyIn(line) == nil {
+			if strings.Contains(line, "ssh-dss ") {
+				return "", fmt.Errorf("line %d is a DSA key, which OpenSSH no longer accepts: create another with ssh-keygen -t ed25519", i+1)
+			}
 			return "", fmt.Errorf("line %d is not a whole public key, such as ssh-ed25519 AAAA... on one line", i+1)
 		}
 		keys = append(keys, line)
@@ -115,28 +117,11 @@ func printableASCII(r rune) rune {
 	return r
 }
 
-// sshKeyIn returns the decoded key in a line of an authorized_keys file, or nil if there is none.
-func sshKeyIn(line string) []byte {
-	words := strings.Fields(line) // Options may precede the key's type.
-	for i := 1; i < len(words); i++ {
-		key, err := base64.StdEncoding.DecodeString(words[i])
-		if parts := splitSSHKey(key); err == nil && len(parts) > 1 && parts[0] == words[i-1] {
-			return key
-		}
-	}
-	return nil
-}
-
-// splitSSHKey returns the strings of which a public key consists (RFC 4253, section 6.6), or nil if it is truncated.
-func splitSSHKey(key []byte) (parts []string) {
-	for len(key) > 0 {
-		if len(key) < 4 || uint64(binary.BigEndian.Uint32(key)) > uint64(len(key)-4) {
-			return nil
-		}
-		end := 4 + binary.BigEndian.Uint32(key)
-		parts, key = append(parts, string(key[4:end])), key[end:]
-	}
-	return parts
+// sshKeyIn returns the key in a line of an authorized_keys file, or nil if there is none. It drops the parser's error,
+// which can quote the line.
+func sshKeyIn(line string) ssh.PublicKey {
+	key, _, _, _, _ := ssh.ParseAuthorizedKey([]byte(line))
+	return key
 }
 
 // sshKeysText describes the value of VirtualSpec.SSHKeys by the fingerprints that ssh-keygen -l prints.
@@ -146,8 +131,11 @@ func sshKeysText(keys string) string {
 	}
 	var fingerprints []string
 	for line := range strings.Lines(keys) {
-		sum := sha256.Sum256(sshKeyIn(line))
-		fingerprints = append(fingerprints, "SHA256:"+base64.RawStdEncoding.EncodeToString(sum[:]))
+		fingerprint := "unknown" // The API stores keys without parsing them.
+		if key := sshKeyIn(line); key != nil {
+			fingerprint = ssh.FingerprintSHA256(key)
+		}
+		fingerprints = append(fingerprints, fingerprint)
 	}
 	return strings.Join(fingerprints, ",")
 }

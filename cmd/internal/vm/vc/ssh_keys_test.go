@@ -47,6 +47,7 @@ func TestBadSSHKeysAreRefusedWithoutBeingQuoted(t *testing.T) {
 		{"\nsecret\n", "line 2"},
 		{annsKey[:60] + "\n" + annsKey[60:], "line 1"},
 		{strings.Replace(annsKey, "ssh-ed25519", "ssh-rsa", 1), "line 1"},
+		{"ssh-dss AAAAB3NzaC1kc3MAAAAB", "DSA key"},
 		{many.String(), "at most 8192"},
 		{strings.Repeat("\n", sshKeyFileMax) + annsKey, "longer than"},
 	} {
