@@ -5,17 +5,19 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-
-	"rollcall/tests/must"
 )
 
+// WriteFile writes a file into a temporary directory, and returns its path.
 func WriteFile(t *testing.T, name, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
-	must.Do(t, os.WriteFile(path, []byte(text), 0o600))
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	return path
 }
 
+// Configuration returns the configuration of cn001, with the given key file and interface.
 func Configuration(key, device string) string {
 	return fmt.Sprintf(`cluster = "tofu"
 node = "cn001"

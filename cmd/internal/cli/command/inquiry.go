@@ -6,7 +6,7 @@ import (
 )
 
 // Inquirer returns a client whose answers include what only a node's own group knows. A command that may run on every
-// node at once must use client instead.
+// node at once must use Client instead.
 func (a *App) Inquirer() *publish.Client { return a.Client().Inquiring() }
 
 // UnansweredNote says that the groups of some nodes did not answer, and what is therefore unknown.

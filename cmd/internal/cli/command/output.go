@@ -108,6 +108,7 @@ func (a *App) Rows(header []string, rows [][]string) error {
 // listMax limits a list of nodes, in bytes, because Nagios may truncate a line that is longer than 4 KiB.
 const listMax = 1024
 
+// TruncateList shortens a list of nodes to listMax bytes.
 func TruncateList(list string) string {
 	if len(list) > listMax {
 		return strings.ToValidUTF8(list[:listMax], "") + "…"
@@ -115,4 +116,5 @@ func TruncateList(list string) string {
 	return list
 }
 
+// Dash returns s, or a dash for an empty cell of a table.
 func Dash(s string) string { return cmp.Or(s, "-") }

@@ -10,6 +10,7 @@ import (
 	"rollcall/view/publish"
 )
 
+// StatusAndView fetches the node's status and its view within one timeout.
 func (a *App) StatusAndView(ctx context.Context, daemon *publish.Client) (*publish.StatusDocument, *publish.Document, error) {
 	ctx, cancel := a.WithTimeout(ctx)
 	defer cancel()
@@ -30,7 +31,7 @@ func (a *App) SimpleCommand(verb publish.Verb, c *cobra.Command, done string) *c
 	return a.RequestCommand(func() (publish.Order, error) { return publish.Order{Verb: verb}, nil }, c, done)
 }
 
-// RequestCommand is like simpleCommand, but builds the request after the flags are parsed.
+// RequestCommand is like SimpleCommand, but builds the request after the flags are parsed.
 func (a *App) RequestCommand(request func() (publish.Order, error), c *cobra.Command, done string) *cobra.Command {
 	c.Args = Exactly(0)
 	c.RunE = func(c *cobra.Command, _ []string) error {

@@ -20,16 +20,18 @@ type Selection struct {
 	stateNames []string
 	// Requested holds the names as they were given. Nil selects all nodes, and an empty slice selects none.
 	Requested []string
-	Nodes     map[string]bool // Nodes holds the resolved names. It is nil until resolveIn has run.
+	Nodes     map[string]bool // Nodes holds the resolved names. It is nil until ResolveIn has run.
 	states    []view.State
 }
 
+// Flags adds --nodes and --state to a command.
 func (s *Selection) Flags(a *App, c *cobra.Command) {
 	s.NodesFlag(a, c, "show only the nodes in `NODESET`; an empty set selects none")
 	c.Flags().StringSliceVarP(&s.stateNames, "state", "s", nil, "show only nodes in these `STATES`, such as alive,stale")
 	CompleteFlag(c, "state", SomeOf(StateNames()...))
 }
 
+// NodesFlag adds only --nodes to a command.
 func (s *Selection) NodesFlag(a *App, c *cobra.Command, usage string) {
 	c.Flags().StringVarP(&s.nodeset, "nodes", "w", "", usage)
 	CompleteFlag(c, "nodes", a.CompleteNodes())
@@ -115,6 +117,7 @@ func (a *App) ResolveNames(ctx context.Context, requested []string) ([]string, e
 	return Resolve(requested, MemberNames(d))
 }
 
+// MemberNames returns the names of all nodes that d lists.
 func MemberNames(d *publish.Document) []string {
 	list := make([]string, len(d.Members))
 	for i := range d.Members {
@@ -165,6 +168,7 @@ func Resolve(requested, all []string) (resolved []string, err error) {
 	return resolved, err
 }
 
+// ParseState returns the state with the given name. Its error lists all names.
 func ParseState(word string) (view.State, error) {
 	var state view.State
 	if err := state.UnmarshalText([]byte(word)); err != nil {
@@ -173,6 +177,7 @@ func ParseState(word string) (view.State, error) {
 	return state, nil
 }
 
+// StateNames returns the names of all node states.
 func StateNames() (all []string) {
 	for s := range view.States {
 		all = append(all, s.String())
@@ -180,10 +185,12 @@ func StateNames() (all []string) {
 	return all
 }
 
+// Matches reports whether a node in the given state is selected.
 func (s *Selection) Matches(name string, state view.State) bool {
 	return s.HasName(name) && (s.states == nil || slices.Contains(s.states, state))
 }
 
+// HasName reports whether --nodes selects a node.
 func (s *Selection) HasName(name string) bool { return s.Requested == nil || s.Nodes[name] }
 
 // Filter returns the document with only the selected members, and without findings about other nodes.

@@ -68,6 +68,7 @@ func IsThrottled(err error) bool {
 	return errors.As(err, &refused) && refused.Status == http.StatusServiceUnavailable
 }
 
+// WatchFlag adds --watch to a command, with how as its help.
 func WatchFlag(c *cobra.Command, watch *bool, how string) {
 	c.Flags().BoolVar(watch, "watch", false, how)
 }

@@ -21,7 +21,7 @@ func Acknowledgment(f publish.Finding) string {
 // FindingsUnknown describes a daemon that has a valid view but no current list of findings.
 const FindingsUnknown = "the cluster's findings are unknown here; if that lasts, check TCP between this node and its leader"
 
-// FindingsPending replaces findingsUnknown while the first list may still arrive.
+// FindingsPending replaces FindingsUnknown while the first list may still arrive.
 const FindingsPending = "the cluster's findings are not known yet, which is normal in a node's first minute"
 
 // Check describes the last result of a host check, optionally with its time.

@@ -33,6 +33,7 @@ func Unreached(calls []publish.Call) (lines [][2]string) {
 	return lines
 }
 
+// DataPlane describes the data plane and the first rail. It returns "" if the daemon has no data plane yet.
 func DataPlane(s *publish.StatusDocument) string {
 	if s.Plane == "" { // The daemon is waiting for an interface.
 		return ""

@@ -24,7 +24,7 @@ func checkMigrationPort(c *config.Config) []doctor.Result {
 	}
 	addrs := rpcAddresses(c)
 	if len(addrs) == 0 {
-		return nil // checkPorts reports the missing address.
+		return nil // Package doctor reports the missing address.
 	}
 	return []doctor.Result{judgeMigrationPort(&c.Virtual, addrs, isVMDListening(c.ConsoleSocket()))}
 }
