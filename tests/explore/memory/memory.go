@@ -21,7 +21,7 @@ type Rules struct {
 	// Ignore lists the fields that are not hashed and not deeply copied. An entry is either a field name, which matches
 	// in every type, or has the form Type.field.
 	Ignore []string
-	// Slots lists the slots that are in use. In arrays with one element per slot, or per group of a branch, only these
+	// Slots lists the slots that are in use. In arrays with one element per slot, or per group, only these
 	// elements are hashed.
 	Slots []int
 	// Deep lists the mutable types that a copy duplicates if a pointer refers to one.
