@@ -187,7 +187,7 @@ type Device struct {
 // InspectDevice returns the properties of an interface in this network namespace.
 func InspectDevice(name string) (*Device, error) {
 	l, err := netlink.LinkByName(name)
-	if errors.As(err, new(netlink.LinkNotFoundError)) {
+	if _, ok := errors.AsType[netlink.LinkNotFoundError](err); ok {
 		return nil, fmt.Errorf("no interface %s here: run `ip -br link` to list the interfaces", name)
 	}
 	if err != nil {

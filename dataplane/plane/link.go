@@ -24,7 +24,7 @@ type Link struct {
 // FindLink looks up an interface by name. The error is a MissingError if the interface does not exist.
 func FindLink(name string) (Link, error) {
 	l, err := netlink.LinkByName(name)
-	if errors.As(err, &netlink.LinkNotFoundError{}) {
+	if _, ok := errors.AsType[netlink.LinkNotFoundError](err); ok {
 		return Link{}, &MissingError{"interface " + name + " does not exist", "choose an interface that `ip link` lists"}
 	}
 	if err != nil {

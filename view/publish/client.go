@@ -345,8 +345,8 @@ func isRetryable(ctx context.Context, err error) bool {
 
 // isThrottled reports whether the daemon has refused a request because a limit was reached.
 func isThrottled(err error) bool {
-	var refused *APIError
-	return errors.As(err, &refused) && refused.Status == http.StatusServiceUnavailable
+	refused, ok := errors.AsType[*APIError](err)
+	return ok && refused.Status == http.StatusServiceUnavailable
 }
 
 // yieldLines yields each line of one response. It reports whether the caller stopped the iteration.

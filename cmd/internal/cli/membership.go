@@ -105,8 +105,8 @@ func (a *app) leave(ctx context.Context, untilStart bool) error {
 
 // isUnsaved reports whether the daemon has carried out a command but failed to store it.
 func isUnsaved(err error) bool {
-	var failed *publish.APIError
-	return errors.As(err, &failed) && failed.Status == http.StatusInsufficientStorage
+	failed, ok := errors.AsType[*publish.APIError](err)
+	return ok && failed.Status == http.StatusInsufficientStorage
 }
 
 // awaitLeft waits until the node is out of the cluster. within is the timeout of ctx, for the error message.

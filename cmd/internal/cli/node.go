@@ -44,7 +44,7 @@ host checks, and counts rejected frames and RPCs.`,
 // fetchNode requests a node's details. It also accepts the name in another case or with another domain.
 func (a *app) fetchNode(ctx context.Context, name string) (*publish.NodeDocument, error) {
 	n, err := a.Inquirer().Node(ctx, name)
-	if refused := new(publish.APIError); errors.As(err, &refused) && refused.Status == http.StatusNotFound {
+	if refused, ok := errors.AsType[*publish.APIError](err); ok && refused.Status == http.StatusNotFound {
 		var resolved []string
 		if resolved, err = a.ResolveNames(ctx, []string{name}); err == nil {
 			n, err = a.Inquirer().Node(ctx, resolved[0])

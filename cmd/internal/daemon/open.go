@@ -60,7 +60,7 @@ func (p *plan) open() error {
 		return err
 	}
 	l.close()
-	if missingKey := (*wire.KeySignsError)(nil); errors.As(err, &missingKey) {
+	if missingKey, ok := errors.AsType[*wire.KeySignsError](err); ok {
 		return key.MissingSigningKeyError(p.cfg.KeyFile, missingKey.ID)
 	}
 	return err

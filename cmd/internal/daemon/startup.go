@@ -79,8 +79,8 @@ func (a *arguments) describeChanges(since *config.Config) string {
 // interface, because drivers load late during boot. As a service it waits after any error, such as a missing key file
 // or a port in use, because a restart loop would hide the reason. If it was started by hand, it exits with the error.
 func shouldWait(err error) bool {
-	var missing *plane.MissingError
-	return errors.As(err, &missing) || isService()
+	_, ok := errors.AsType[*plane.MissingError](err)
+	return ok || isService()
 }
 
 // attempt builds the plan, calls beforeOpen and opens the resources. If only opening fails, it returns the plan

@@ -123,7 +123,7 @@ func remoteAlert(err error) string {
 // explain adds a hint for the operator to the error of an RPC. It also reports whether the error needs the operator's
 // attention. An unreachable peer does not, because nodes are expected to fail.
 func explain(err error) (explained error, needsOperator bool) {
-	if call := (*url.Error)(nil); errors.As(err, &call) {
+	if call, ok := errors.AsType[*url.Error](err); ok {
 		err = call.Err // The address is logged separately.
 	}
 	var verify *tls.CertificateVerificationError
@@ -136,7 +136,7 @@ func explain(err error) (explained error, needsOperator bool) {
 	case alert != "" || errors.As(err, &verify):
 		return fmt.Errorf("%w; check that both nodes have the same cluster key and correct clocks", err), true
 	}
-	if refusal := (*rejectedError)(nil); errors.As(err, &refusal) && refusal.status == http.StatusBadRequest {
+	if refusal, ok := errors.AsType[*rejectedError](err); ok && refusal.status == http.StatusBadRequest {
 		return fmt.Errorf("%w; check whether the peer runs a different version of rollcalld", err), true
 	}
 	return err, false

@@ -141,9 +141,9 @@ func (s *Server) serveMessage(w http.ResponseWriter, r *http.Request) (code int,
 		return http.StatusForbidden, err
 	}
 	m, err := decode(decompress(http.MaxBytesReader(w, r.Body, protocol.MessageMax), r.Header.Get("Content-Encoding")))
-	var large *http.MaxBytesError
+	_, isLarge := errors.AsType[*http.MaxBytesError](err)
 	switch {
-	case errors.As(err, &large), errors.Is(err, errTooLarge):
+	case isLarge, errors.Is(err, errTooLarge):
 		return http.StatusRequestEntityTooLarge, fmt.Errorf("the message is larger than %d bytes", protocol.MessageMax)
 	case err != nil:
 		return http.StatusBadRequest, err

@@ -24,7 +24,7 @@ func main() {
 	root.SetArgs(arguments(os.Args))
 	err := root.ExecuteContext(ctx)
 	stop()
-	if status := exitStatus(0); errors.As(err, &status) {
+	if status, ok := errors.AsType[exitStatus](err); ok {
 		os.Exit(int(status))
 	}
 	if err != nil {

@@ -38,7 +38,7 @@ func (commands) Run(o Command, a *Result) error {
 	c := exec.Command(o.Args[0], o.Args[1:]...)
 	c.Stdin = bytes.NewReader(o.Input)
 	output, err := c.Output()
-	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		output = append(output, exit.Stderr...)
 	} else if err != nil {
 		return err
@@ -89,7 +89,7 @@ func (c *Client) Run(ctx context.Context, o Command) (string, error) {
 		return "", fmt.Errorf("%s: %w", strings.Join(o.Args, " "), context.Cause(ctx))
 	case <-call.Done:
 	}
-	if refused := rpc.ServerError(""); errors.As(call.Error, &refused) {
+	if refused, ok := errors.AsType[rpc.ServerError](call.Error); ok {
 		return "", fmt.Errorf("%s: %w", strings.Join(o.Args, " "), refused)
 	}
 	if call.Error != nil {

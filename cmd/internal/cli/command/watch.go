@@ -64,8 +64,8 @@ func (r *LastAnswer) ShouldPoll(err error) bool {
 
 // IsThrottled reports whether the daemon has refused a request because a limit was reached.
 func IsThrottled(err error) bool {
-	var refused *publish.APIError
-	return errors.As(err, &refused) && refused.Status == http.StatusServiceUnavailable
+	refused, ok := errors.AsType[*publish.APIError](err)
+	return ok && refused.Status == http.StatusServiceUnavailable
 }
 
 // WatchFlag adds --watch to a command, with how as its help.

@@ -317,8 +317,8 @@ func judgeKernel(release string, needed bool, took time.Duration, err error) []R
 	if needed {
 		verdict = verdictFail
 	}
-	refused := (*kernel.RefusedError)(nil)
-	if !errors.As(err, &refused) {
+	refused, ok := errors.AsType[*kernel.RefusedError](err)
+	if !ok {
 		return []Result{{"kernel", verdict, err.Error(), ""}}
 	}
 	found := []Result{{"kernel", verdict, refused.Reason, refused.Remedy}}
@@ -458,7 +458,7 @@ func checkHeldKey(c *config.Config) []Result {
 	if err != nil {
 		return nil // Nothing is pinned, or this user may not read it.
 	}
-	if lacks := (*wire.KeySignsError)(nil); errors.As(held.Takes(frames), &lacks) {
+	if lacks, ok := errors.AsType[*wire.KeySignsError](held.Takes(frames)); ok {
 		return []Result{{"key", verdictFail, key.MissingSigningKeyError(c.KeyFile, lacks.ID).Error(), ""}}
 	}
 	return nil
@@ -467,7 +467,7 @@ func checkHeldKey(c *config.Config) []Result {
 // checkPorts checks that the daemon could listen on its configured addresses.
 func checkPorts(c *config.Config) []Result {
 	own, err := plane.LocalEndpoints(command.RailOptions(c))
-	if missing := (*plane.MissingError)(nil); errors.As(err, &missing) {
+	if missing, ok := errors.AsType[*plane.MissingError](err); ok {
 		return []Result{{"address", verdictFail, missing.What, missing.Remedy}}
 	}
 	if err != nil {

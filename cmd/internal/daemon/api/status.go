@@ -291,9 +291,9 @@ var (
 // StartupCode classifies the error that prevents a daemon from starting. The argument configured says whether the
 // daemon has loaded a valid configuration.
 func StartupCode(err error, configured bool) awaiting.Code {
-	var missing *plane.MissingError
+	_, isMissing := errors.AsType[*plane.MissingError](err)
 	switch {
-	case errors.As(err, &missing):
+	case isMissing:
 		return awaiting.Interface
 	case configured:
 		return awaiting.Host

@@ -21,8 +21,8 @@ type RetryingListener struct{ net.Listener }
 func (l RetryingListener) Accept() (net.Conn, error) {
 	for ; ; time.Sleep(acceptPause) {
 		c, err := l.Listener.Accept()
-		var errno unix.Errno
-		if !errors.As(err, &errno) || errno == unix.EBADF || errno == unix.EINVAL || errno == unix.ENOTSOCK {
+		errno, ok := errors.AsType[unix.Errno](err)
+		if !ok || errno == unix.EBADF || errno == unix.EINVAL || errno == unix.ENOTSOCK {
 			return c, err
 		}
 	}

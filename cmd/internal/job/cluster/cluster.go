@@ -210,7 +210,7 @@ func retryBusy[T any](ctx context.Context, request func(context.Context) (T, err
 // isBusy reports whether a running daemon has turned a request away or was too slow. It may close the connection
 // before the client has read the status.
 func isBusy(err error) bool {
-	if refusal := (*publish.APIError)(nil); errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*publish.APIError](err); ok {
 		return refusal.Status == http.StatusServiceUnavailable
 	}
 	return errors.Is(err, publish.ErrUnreachable) && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ECONNREFUSED) &&

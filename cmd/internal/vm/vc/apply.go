@@ -267,7 +267,7 @@ func readSpec(from io.Reader, dir string) (_ *publish.VirtualSpec, given []strin
 		MaxPerHost  int `toml:"max_per_host"`
 	}{Count: 1, CPUs: 1, Memory: defaultMemory, Disk: "0", Wait: "0s"}
 	meta, err := toml.Decode(string(textfile.Decode(text)), &file)
-	if syntax := (toml.ParseError{}); errors.As(err, &syntax) {
+	if syntax, ok := errors.AsType[toml.ParseError](err); ok {
 		return nil, nil, fmt.Errorf("line %d: %s", syntax.Position.Line, syntax.Message)
 	}
 	if err != nil {

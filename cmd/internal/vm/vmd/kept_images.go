@@ -106,7 +106,7 @@ func verifyKept(ctx context.Context, path, trusted string) (*manifest, error) {
 		return nil, errNotKept
 	}
 	_, m.stamp, err = chainOf(path)
-	if errors.As(err, new(*unusableDiskError)) {
+	if _, ok := errors.AsType[*unusableDiskError](err); ok {
 		return nil, errNotKept
 	}
 	if err != nil || m.stamp == trusted {

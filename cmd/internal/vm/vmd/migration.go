@@ -109,9 +109,9 @@ func (e *migrationError) Unwrap() error { return e.error }
 
 // causeOf classifies an error on the source of a migration.
 func causeOf(err error) publish.MigrationCause {
-	var known *migrationError
+	known, isKnown := errors.AsType[*migrationError](err)
 	switch {
-	case errors.As(err, &known):
+	case isKnown:
 		return known.cause
 	case errors.Is(err, qemu.ErrNotConverging):
 		return publish.MigrationNotConverging

@@ -129,7 +129,7 @@ func (rec *reconciler) ChangeDisk(ctx context.Context, r publish.DiskRequest) er
 		if err == nil {
 			rec.log.Info().Str("disk", r.Disk).Str("request", r.Kind).Msg("changed a retained disk at the operator's request")
 		}
-		if early := notStoppedError(""); !errors.As(err, &early) || time.Now().After(deadline) {
+		if _, ok := errors.AsType[notStoppedError](err); !ok || time.Now().After(deadline) {
 			return err
 		}
 	}

@@ -174,7 +174,7 @@ func (d *sharedDisks) storeToken() error {
 	for _, path := range []string{d.ownFile(), filepath.Join(d.local, storageTokenFile)} {
 		if err := disk.ReplaceDurably(path, token, 0o600); err != nil {
 			// The original message names a temporary file, so each attempt would be logged as a new problem.
-			if errno := unix.Errno(0); errors.As(err, &errno) {
+			if errno, ok := errors.AsType[unix.Errno](err); ok {
 				err = errno
 			}
 			return fmt.Errorf("failed to write %s: %w", path, err)
