@@ -4,6 +4,7 @@ import (
 	"flag"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -123,6 +124,23 @@ func TestOldReleaseIsRefused(t *testing.T) {
 func TestNodeInOldClusterNamesTheRemedy(t *testing.T) {
 	must.Suite(t, "upgrade")
 	startWithOldNodes(t, "n01", "n02", "n03").awaitRemedyForOldRelease("n04")
+}
+
+// TestOldClusterStopsAndStartsAgain follows the manual's upgrade from an older version.
+func TestOldClusterStopsAndStartsAgain(t *testing.T) {
+	must.Suite(t, "upgrade")
+	r := startWithOldNodes(t, "n01", "n02", "n03", "n04")
+	before := r.agreed(r.Names()...)
+	r.run(0, "n01", "shutdown")
+	r.must(r.Terminate(syscall.SIGTERM, r.Names()...))
+	for _, n := range r.Nodes() {
+		r.run(0, n.Name, "detach", "--cluster", before.Cluster, "--pin-dir", n.PinDir())
+		n.SetBinary(current())
+	}
+	r.must(r.Boot(r.Names()...))
+	if after := r.agreed(r.Names()...); after.Instance != before.Instance+1 {
+		t.Errorf("instance %d follows instance %d", after.Instance, before.Instance)
+	}
 }
 
 func startWithOldNodes(t *testing.T, names ...string) *rig {

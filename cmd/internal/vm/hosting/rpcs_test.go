@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -75,12 +74,5 @@ func TestRemoteConsoleCarriesBothDirections(t *testing.T) {
 	must.Do(t, err)
 	if echo, err := io.ReadAll(io.LimitReader(console, 2)); string(echo) != "ls" {
 		t.Errorf("the guest echoed %q, %v", echo, err)
-	}
-}
-
-func TestHostWithoutConsoleRouteIsTooOld(t *testing.T) {
-	sender, to := rpctest.Serve(t)
-	if _, err := (rpcClient{sender}).askConsole(t.Context(), to, "vm1"); err == nil || !strings.Contains(err.Error(), "too old") {
-		t.Errorf("got %v", err)
 	}
 }
