@@ -3,7 +3,7 @@
 // which programs the command runs (trace.go).
 //
 // The caller of Start becomes a child subreaper, so a descendant that calls setsid or forks twice stays below it. Reap
-// collects all children of the caller, so the caller cannot rely on the exit status of its other children.
+// collects all children of the caller, so only [RunAside] can rely on the exit status of another child.
 package proctree
 
 import (
@@ -117,8 +117,14 @@ type harvest struct {
 
 // pollChildren returns the next event of a child or of a traced thread. The ID is not positive if none is pending.
 func pollChildren() (pid int, status unix.WaitStatus, err error) {
+	exitLogs.Lock()
+	defer exitLogs.Unlock()
 	for {
-		if pid, err = unix.Wait4(-1, &status, unix.WNOHANG|unix.WALL, nil); !errors.Is(err, unix.EINTR) {
+		pid, err = unix.Wait4(-1, &status, unix.WNOHANG|unix.WALL, nil)
+		if pid > 0 && !status.Stopped() {
+			logExit(pid, status)
+		}
+		if !errors.Is(err, unix.EINTR) {
 			return pid, status, err
 		}
 	}
