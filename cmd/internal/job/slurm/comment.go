@@ -17,6 +17,7 @@ func (j *Job) SetComment(ctx context.Context, text string) {
 		current, err := client.Run(ctx, "squeue", "--noheader", "--jobs="+j.id(), "--format=%k")
 		current, _, isComplete := strings.Cut(current, "\n")
 		switch {
+		case client.IsUnanswered(err):
 		case err != nil, current == commentPrefix+text:
 			return
 		case !isComplete:

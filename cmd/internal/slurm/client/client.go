@@ -35,8 +35,8 @@ const (
 // ErrFailed marks the errors of Run for commands that were started.
 var ErrFailed = errors.New("failed")
 
-// Run returns the output of a command. The wrapper reaps all its children, so the exit status may be lost. A command
-// therefore counts as failed only if it has also explained why.
+// Run returns the output of a command. It accepts the exit code 1 if the command has printed an answer and no error,
+// because scontrol reports a missing step or node in that way. Any other failure is an error.
 func Run(ctx context.Context, argv ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, RunTimeout)
 	defer cancel()
@@ -44,15 +44,20 @@ func Run(ctx context.Context, argv ...string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, path, argv[1:]...)
 	// The first variables filter the results. With the last, scontrol writes files when it resizes a job.
 	cmd.Env = WithoutPrefixes(os.Environ(), "SQUEUE_", "SINFO_", "SCANCEL_", "SLURM_JOBID=")
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &stdout, &stderr, time.Second
-	if err := proctree.RunAside(cmd); err != nil && (stderr.Len() > 0 || cmd.Process == nil || ctx.Err() != nil) {
-		return "", fmt.Errorf("%s %w: %w: %.200s", argv[0], ErrFailed, err, bytes.TrimSpace(stderr.Bytes()))
+	stdout, stderr, err := capture(cmd)
+	exit, _ := errors.AsType[proctree.ExitError](err)
+	switch {
+	case err == nil:
+		return stdout, nil
+	case stderr != "":
+		return "", fmt.Errorf("%s %w: %w: %.200s", argv[0], ErrFailed, err, strings.TrimSpace(stderr))
+	case exit.ExitStatus() == 1 && stdout != "":
+		return stdout, nil
 	}
-	return stdout.String(), nil
+	return "", fmt.Errorf("%s %w: %w", argv[0], ErrFailed, err)
 }
 
 // IsUnanswered reports whether an error of Run may mean that the request has not reached slurmctld.
@@ -67,7 +72,7 @@ func WithoutPrefixes(env []string, prefixes ...string) []string {
 	})
 }
 
-// Scontrol runs scontrol, and passes its output to read. Unlike Run, it relies on the exit status.
+// Scontrol runs scontrol, and passes its output to read. Unlike Run, it accepts only the exit code 0.
 func Scontrol(ctx context.Context, read func(io.Reader) error, args ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, scontrolTimeout)
 	defer cancel()

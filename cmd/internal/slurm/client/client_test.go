@@ -19,15 +19,18 @@ func fakeScontrol(t *testing.T, script string) {
 	t.Setenv("PATH", dir)
 }
 
-// TestFailuresAreReported checks how Run and Scontrol differ, above all for a command that fails silently.
+// TestFailuresAreReported checks how Run and Scontrol differ, above all for a command that explains no failure.
 func TestFailuresAreReported(t *testing.T) {
 	type outcome struct {
 		Run, Scontrol string
 		IsUnanswered  bool
 	}
 	for script, want := range map[string]outcome{
-		"echo warning >&2": {"<nil>", "<nil>", false},
-		"exit 1":           {"<nil>", "scontrol show: exit status 1", false},
+		"echo warning >&2":                  {"<nil>", "<nil>", false},
+		"exit 1":                            {"scontrol failed: exit status 1", "scontrol show: exit status 1", true},
+		"echo Job step 7 not found; exit 1": {"<nil>", "scontrol show: exit status 1", false},
+		"echo part; exit 143":               {"scontrol failed: exit status 143", "scontrol show: exit status 143", true},
+		"echo part; kill -KILL $$":          {"scontrol failed: signal: killed", "scontrol show: signal: killed", true},
 		"echo Invalid job id >&2; exit 1": {
 			"scontrol failed: exit status 1: Invalid job id", "scontrol show: exit status 1: Invalid job id", false,
 		},
@@ -50,6 +53,14 @@ func TestRunHidesVariablesThatFilterResults(t *testing.T) {
 	t.Setenv("SLURM_JOBID", "7")
 	t.Setenv("SLURM_CONF", "/site/slurm.conf")
 	if got, err := Run(t.Context(), "scontrol"); got != ",,/site/slurm.conf\n" || err != nil {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
+// TestRunIgnoresProcessThatKeepsPipesOpen covers a site's script that starts a logger in the background.
+func TestRunIgnoresProcessThatKeepsPipesOpen(t *testing.T) {
+	fakeScontrol(t, "/bin/sleep 3 & echo answer")
+	if got, err := Run(t.Context(), "scontrol"); got != "answer\n" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
