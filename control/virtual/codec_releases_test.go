@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"reflect"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -13,7 +14,7 @@ import (
 // TestTablesOfReleasesOpenWhole reads tables that the releases have written. Each file holds the encoded table, and its
 // fields as that release saw them. Release 0.1 has no VMs.
 func TestTablesOfReleasesOpenWhole(t *testing.T) {
-	for minor := 2; minor <= 7; minor++ {
+	for minor := 2; minor <= 8; minor++ {
 		var stored struct {
 			Encoded []byte
 			Table   *Table
@@ -33,5 +34,20 @@ func TestTablesOfReleasesOpenWhole(t *testing.T) {
 		if diff := cmp.Diff(stored.Table, got, cmpopts.IgnoreUnexported(Record{})); diff != "" {
 			t.Errorf("release 0.%d (-written +read):\n%s", minor, diff)
 		}
+	}
+}
+
+// TestPackedTableOfReleaseOpensWhole reads the result of tableWithEveryField as release 0.8 has encoded it.
+func TestPackedTableOfReleaseOpensWhole(t *testing.T) {
+	encoded, err := os.ReadFile("testdata/releases/0.8-packed.bin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := Parse(encoded)
+	if err != nil || !IsPacked(encoded) {
+		t.Fatalf("the table has format %d: %v", encoded[0], err)
+	}
+	if want := tableWithEveryField(t, 132_000); !reflect.DeepEqual(want, got) { // cmp.Diff takes seconds for this size.
+		t.Errorf("table (-written +read):\n%.2000s", cmp.Diff(want, got, cmpopts.IgnoreUnexported(Record{})))
 	}
 }

@@ -74,6 +74,7 @@ var modules = map[string][]string{
 		"github.com/cavaliergopher/cpio", "github.com/cilium/ebpf/rlimit", "github.com/digitalocean/go-libvirt", "github.com/godbus/dbus/v5",
 		"github.com/kdomanski/iso9660", "github.com/vishvananda/netlink", "libvirt.org/go/libvirtxml",
 	},
+	"tests/stored": {"golang.org/x/tools/txtar"},
 	"tests": {
 		"github.com/cilium/ebpf", "github.com/mdlayher/raw", "github.com/rs/zerolog", "github.com/spf13/cobra", "github.com/spf13/pflag",
 		"github.com/vishvananda/netlink", "github.com/vishvananda/netns", "golang.org/x/exp/apidiff", "golang.org/x/sync",
@@ -87,8 +88,8 @@ var modules = map[string][]string{
 // data plane talk to the other, and the transcript tests of control use a simulated world.
 var testPackages = map[string]string{"dataplane/planetest": "dataplane", "dataplane/socket": "dataplane", "tests/world": "control"}
 
-// everyTest is a package that every test may import.
-const everyTest = "tests/must"
+// everyTest lists the packages that every test may import.
+var everyTest = []string{"tests/must", "tests/stored"}
 
 // testModules lists the modules that every test may import.
 var testModules = []string{
@@ -138,7 +139,7 @@ func importViolation(f *File, name string) string {
 		if f.Test() && within(f.Dir(), "control") && within(dir, "control/internal") {
 			return "" // A test may assemble a node from its parts.
 		}
-		if below := testPackages[dir]; f.Test() && (dir == everyTest || below != "" && within(f.Dir(), below)) {
+		if below := testPackages[dir]; f.Test() && (slices.Contains(everyTest, dir) || below != "" && within(f.Dir(), below)) {
 			return ""
 		}
 		if dir == f.Dir() || withinAny(dir, l.Ours) {

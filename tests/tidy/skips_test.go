@@ -11,7 +11,7 @@ var ownRootCheck = regexp.MustCompile(`Gete?uid\(\) != 0.*\{\s*\w+\.Skip|Getenv\
 // A test that skips by its own rule could stop running in CI unnoticed.
 func TestOnlyMustSkipsForLackOfRoot(t *testing.T) {
 	for _, f := range tree(t).Files {
-		if found := ownRootCheck.FindString(f.Text); found != "" && f.Dir() != everyTest {
+		if found := ownRootCheck.FindString(f.Text); found != "" && f.Dir() != "tests/must" {
 			t.Errorf("%s: replace %q with must.Need or must.NeedRoot", f.Path, found)
 		}
 	}
