@@ -149,17 +149,8 @@ func (s *site) applyAny() {
 	}
 }
 
-// orderStop runs rollcall vc stop. It powers the VM off if a node runs an older release, which may lack shutdowns.
-func (s *site) orderStop(name string) {
-	args := []string{"vc", "stop", name}
-	if slices.ContainsFunc(s.lab.Nodes(), func(n *cluster.Node) bool { return filepath.Dir(n.Binary()) != labtest.Dir() }) {
-		args = append(args, "--shutdown", "0")
-	}
-	s.order(args...)
-}
-
 func (s *site) stop(name string) {
-	s.orderStop(name)
+	s.order("vc", "stop", name)
 	s.vms[name].stopped = true
 	s.letGuestEnd(name)
 }

@@ -77,7 +77,7 @@ func (s *site) running(name string) string {
 }
 
 func (s *site) halt() {
-	s.orderStop("db1")
+	s.order("vc", "stop", "db1")
 	s.require("db1 is released", func() bool { return s.db1().Host == "" })
 }
 

@@ -68,7 +68,7 @@ func (s *site) expiringDisks() (names []string) {
 	return names
 }
 
-// TestUpgradeKeepsDisks rolls a site from an older release to this one, back, and forward again.
+// TestUpgradeKeepsDisks rolls a site from the previous release to this one.
 func TestUpgradeKeepsDisks(t *testing.T) {
 	must.Suite(t, "vms-debian13")
 	for name, shared := range map[string]bool{"local": false, "shared": true} {
@@ -77,16 +77,14 @@ func TestUpgradeKeepsDisks(t *testing.T) {
 			s := startSite(t, siteOptions{shared: shared, expires: true, realQEMU: true, firstCommands: *previous, random: random})
 			s.do("create", func() { s.create("db", 3) })
 			s.do("stop", func() { s.stop("db3") })
-			s.rollTo(labtest.Dir())
+			s.roll()
 			s.do("rename", func() { s.renameHosts("new1", "new2") })
 			s.do("delete a VM that has not run since the upgrade", func() { s.order("vc", "scale", "db", "2"); s.resize("db", 2, mayExpire) })
 			s.do("add an SSH key", func() { s.apply(fmt.Sprintf("name = 'db'\nssh_key = %q\n", s.sshKeyFile())) })
-			s.rollTo(*previous)
 			s.do("power failure", func() { s.failPower(false) })
 			s.do("create", func() { s.create("web", 1) })
-			s.rollTo(labtest.Dir())
 			if got := s.virtualCluster("db").SSHKeys; got != sshKey {
-				t.Errorf("after the rollback and the second upgrade, the SSH keys are %q, want %q", got, sshKey)
+				t.Errorf("after the power failure, the SSH keys are %q, want %q", got, sshKey)
 			}
 			s.do("new images", s.replaceImagesOfOldGuests)
 			s.do("delete", func() { s.delete("web") })
@@ -94,36 +92,23 @@ func TestUpgradeKeepsDisks(t *testing.T) {
 	}
 }
 
-// TestOlderRootCreatesNoVMWithoutItsSSHKey sends commands through an upgraded host to a root that knows no SSH keys.
-func TestOlderRootCreatesNoVMWithoutItsSSHKey(t *testing.T) {
-	must.Suite(t, "vms-debian13")
-	s := startSite(t, siteOptions{firstCommands: *previous})
-	s.install(labtest.Dir(), s.hosts...)
-	create := []string{"--socket", s.hosts[0].Socket(), "vc", "create", "db", "--image", "a.img", "--memory", "32M"}
-	if out, err := s.try(append(create, "--ssh-key", s.sshKeyFile())...); err == nil || len(s.describe()) > 0 {
-		t.Errorf("the command printed %q, and these VMs exist: %v", out, s.describe())
-	}
-	s.order(create...)
-}
-
-// rollTo installs the commands in dir on one node after another, and restarts and migrates a VM after each.
-func (s *site) rollTo(dir string) {
-	s.hasOldNodes = true
+// roll upgrades one node after another. After each, it restarts a VM, and migrates it to the other host and back.
+func (s *site) roll() {
 	for _, n := range s.lab.Nodes() {
-		s.do("install "+dir+" on "+n.Name, func() { s.install(dir, n) })
+		s.do("upgrade "+n.Name, func() { s.install(labtest.Dir(), n) })
 		s.do("restart", func() { s.restartVM("db1") })
 		s.do("migrate", s.migrateDB1)
+		s.do("migrate back", s.migrateDB1)
 	}
-	if s.hasOldNodes = dir != labtest.Dir(); !s.hasOldNodes {
-		s.poll("all disks are recorded", func() string {
-			for name, m := range s.describe() {
-				if m.NewestDisk == nil || m.NewestDisk.Checksum == "" {
-					return name
-				}
+	s.hasOldNodes = false
+	s.poll("all disks are recorded", func() string {
+		for name, m := range s.describe() {
+			if m.NewestDisk == nil || m.NewestDisk.Checksum == "" {
+				return name
 			}
-			return ""
-		})
-	}
+		}
+		return ""
+	})
 }
 
 func (s *site) migrateDB1() {

@@ -62,9 +62,9 @@ func cancelOrders(t *virtual.Table, names []string, reports map[uint64]publish.M
 		}
 		r := reports[m.ID]
 		fromSource := r.Migration != nil && r.Migration.Ordered == m.Since && r.Migration.Phase != publish.MigrationResuming
-		// A host of release 0.3 reports no migration, and never takes part in a handover.
-		fromOldHost := r.Migration == nil && r.Move == nil && r.Handover == nil && r.State == publish.MachineRuns
-		if fromSource || fromOldHost {
+		// A source that has not begun yet reports no migration, whereas a destination always does.
+		isAboutToBegin := r.Migration == nil && r.Move == nil && r.Handover == nil && r.State == publish.MachineRuns
+		if fromSource || isAboutToBegin {
 			orders = append(orders, cancelOrder(c, m))
 		}
 	}

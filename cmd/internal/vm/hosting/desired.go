@@ -32,7 +32,7 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 		return d, nil
 	}
 	d.Valid, _ = s.Lease(in.Cluster)
-	d.Moves, d.Handovers, d.Storage = true, true, true
+	d.Moves, d.Handovers, d.Storage = true, true, true // Without these, a rollcall-vmd of release 0.8 omits reports.
 	d.ReturnTime = protocol.ReturnTime(s.Config.FoundWait)
 	d.Keep = keptDisks(t, s.Config.Node)
 	d.Records = recordsIn(t, &s.Config.Virtual)
@@ -45,7 +45,6 @@ func (s *Hosting) Hosted() (publish.HostedDocument, error) {
 	if fenced && home != nil {
 		d.Stay = fencingToken(home)
 	}
-	// The rollcall-vmd of release 0.2 reads Right instead of Stay, and expects it only if there are several hosts.
 	if several {
 		d.Right = d.Stay
 	}

@@ -181,10 +181,10 @@ func TestCancelSparesHandover(t *testing.T) {
 		report publish.MachineReport
 		want   int
 	}{
-		"copying":       {publish.MachineReport{Migration: &publish.Migration{Ordered: r.vm().Since, Phase: publish.MigrationCopying}}, 1},
-		"an older host": {publish.MachineReport{State: publish.MachineRuns}, 1},
-		"resuming":      {publish.MachineReport{Migration: &publish.Migration{Ordered: r.vm().Since - 1, Phase: publish.MigrationResuming}}, 0},
-		"no report":     {},
+		"copying":        {publish.MachineReport{Migration: &publish.Migration{Ordered: r.vm().Since, Phase: publish.MigrationCopying}}, 1},
+		"about to begin": {publish.MachineReport{State: publish.MachineRuns}, 1},
+		"resuming":       {publish.MachineReport{Migration: &publish.Migration{Ordered: r.vm().Since - 1, Phase: publish.MigrationResuming}}, 0},
+		"no report":      {},
 	} {
 		if orders := cancelOrders(r.table, []string{"db"}, map[uint64]publish.MachineReport{1: c.report}); len(orders) != c.want {
 			t.Errorf("%s: got %+v", name, orders)

@@ -16,16 +16,16 @@ func migrationOrders(node string, t *virtual.Table, reports map[uint64]publish.M
 		if r.Handover != nil && r.Handover.Ordered == m.Since {
 			step = r.Handover.Step
 		}
-		ended := r.Move != nil && r.Move.Ordered == m.Since
+		hasFailed := r.Move != nil && r.Move.Ordered == m.Since
 		o := virtual.Order{Kind: virtual.OrderMoved, Names: c.MachineName(m), Host: m.Host, Version: m.Since}
 		switch {
 		case m.Next == node && step == publish.HandoverReady:
 			o.To = node
 		case m.Host != node:
 			continue
-		case step == publish.HandoverTaken, ended && r.Move.Why != "":
+		case step == publish.HandoverTaken, hasFailed:
 			o.Kind = virtual.OrderStay
-		case step != publish.HandoverReturned && !ended:
+		case step != publish.HandoverReturned:
 			continue
 		}
 		orders = append(orders, o)

@@ -43,10 +43,10 @@ func TestBothHostsLearnOfMigration(t *testing.T) {
 		t.Errorf("outgoing mpi1: got %+v", d)
 	}
 	m := d.Clusters[0].Machines[0]
-	for why, kind := range map[string]virtual.OrderKind{"": virtual.OrderMoved, "no route to host": virtual.OrderStay} {
+	for _, why := range []string{"no route to host", ""} { // A source never moves the VM by itself.
 		over := publish.MachineReport{ID: m.ID, State: publish.MachinePaused, Move: &publish.MachineMove{Ordered: m.Ordered, Why: why}}
 		orders := migrationOrders("cn001", s.Table(), map[uint64]publish.MachineReport{m.ID: over})
-		if len(orders) != 1 || orders[0].Kind != kind || orders[0].Version != m.Ordered {
+		if len(orders) != 1 || orders[0].Kind != virtual.OrderStay || orders[0].Version != m.Ordered {
 			t.Errorf("outcome %q produced %+v", why, orders)
 		}
 		over.Move.Ordered--

@@ -74,8 +74,8 @@ func describeRecord(d *publish.VirtualMachine, c *virtual.Cluster, r *virtual.Re
 // diskRecorder is a host's state for recording its disks. Hosting.mu guards it.
 type diskRecorder struct {
 	reports []publish.MachineReport // reports holds the latest reports of rollcall-vmd that describe a disk.
-	// submitting is set while orders are in flight. They have a queue of their own, because a leader of an older
-	// release rejects them, and that must not delay the other orders.
+	// submitting is set while orders are in flight. They have a queue of their own, so that they never delay
+	// the other orders.
 	submitting bool
 	retryAt    time.Time
 }

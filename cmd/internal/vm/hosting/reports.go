@@ -140,7 +140,6 @@ func ordersFromReports(node string, t *virtual.Table, reports map[uint64]publish
 	}
 	orders = append(orders, failureOrders(node, t, reports)...)
 	orders = append(orders, migrationOrders(node, t, reports)...)
-	// This order comes last, because a leader of release 0.2 rejects it.
 	if moved := takenOverVMs(t, node, reports); len(moved) > 0 {
 		orders = append(orders, virtual.Order{Kind: virtual.OrderRun, Names: strings.Join(moved, ","), Host: node, Version: t.Home(node).Incarnation})
 	}
@@ -158,10 +157,12 @@ func failureOrders(node string, t *virtual.Table, reports map[uint64]publish.Mac
 		add := func(kind virtual.OrderKind) { o.Kind = kind; orders = append(orders, o) }
 		switch {
 		case r.GivenUp && r.Ordered == m.Since:
-			if o.Why = shortReason(r.Why); r.HostFault {
-				add(virtual.OrderYield) // The next order then has no effect, unless an older leader has refused this one.
+			o.Why = shortReason(r.Why)
+			if r.HostFault {
+				add(virtual.OrderYield)
+			} else {
+				add(virtual.OrderFail)
 			}
-			add(virtual.OrderFail)
 		case m.Failed.Hosts > 0 && r.State == publish.MachineRuns && time.Since(r.Since) > vmhost.StableUptime:
 			add(virtual.OrderStable)
 		}

@@ -28,6 +28,7 @@ func TestExistingDiskIsKept(t *testing.T) {
 	}
 	vmDir, c := t.TempDir(), twoVMCluster()
 	c.Image, c.Kernel, c.Initrd = filepath.Join(t.TempDir(), "image"), "", ""
+	c.Machines[0].Identity = testIdentity
 	disk := filepath.Join(vmDir, diskFile)
 	for _, step := range []struct {
 		path, had string
@@ -36,7 +37,7 @@ func TestExistingDiskIsKept(t *testing.T) {
 		text := make([]byte, 512*min(1, len(step.had)))
 		copy(text, step.had)
 		must.Do(t, os.WriteFile(step.path, text, 0o600))
-		if _, err := prepareBootFiles(t.Context(), vmDir, "/", &assignment{cluster: c, spec: &c.Machines[0]}, &siteNetwork{}, nil); err != nil {
+		if _, err := prepareBootFiles(t.Context(), vmDir, "/", &assignment{cluster: c, spec: &c.Machines[0], images: "/"}, &siteNetwork{}, nil); err != nil {
 			t.Fatal(err)
 		}
 		if has, err := os.ReadFile(disk); err != nil || len(has) == 0 || (string(has) == string(text)) != step.stays {

@@ -34,14 +34,14 @@ func (rec *reconciler) accessClaim(ctx context.Context, m *vm, f func(path strin
 }
 
 // claim asks the host that still runs a VM to release the VM's disk. It does nothing if the VM has no shared disk,
-// or if the disk belongs to a forgotten VM with the same name and ID. identity is empty up to release 0.6.
+// or if the disk belongs to a forgotten VM with the same name and ID.
 func (rec *reconciler) claim(ctx context.Context, m *vm, identity publish.VirtualIdentity) error {
 	if rec.disks == nil || hasLocalDisk(m.dir) {
 		return nil
 	}
 	diskPath := rec.disks.path(m.dir)
 	_, err := rec.accessClaim(ctx, m, func(path string) (bool, error) {
-		if l, _ := readLabel(diskPath); l != nil && identity != "" && !identity.Matches(l.Identity) {
+		if l, _ := readLabel(diskPath); l != nil && !identity.Matches(l.Identity) {
 			return false, nil
 		}
 		return true, os.WriteFile(path, nil, 0o600)

@@ -137,7 +137,7 @@ func labelForStart(path string, stored *diskLabel, a *assignment, retained retai
 	isExpected := shared && hasSharedDisk(a) || !shared && hasDataHere(a)
 	const remedy = "put back the newest disk with its label, or run rollcall vc disks accept to start with this one"
 	switch {
-	case stored != nil && a.spec.Identity != "" && !a.spec.Identity.Matches(stored.Identity):
+	case stored != nil && !a.spec.Identity.Matches(stored.Identity):
 		return nil, nil
 	case stored != nil && !stored.isOlderThan(newest.Serial, newest.Revision):
 		l = new(*stored)
@@ -191,7 +191,7 @@ func createDisk(ctx context.Context, path string, a *assignment, retained retain
 	l := &diskLabel{Identity: a.spec.Identity, Machine: a.spec.Name, Blank: a.spec.NewestDisk != nil || a.spec.ReplaceDisk}
 	l.Image, l.Shared = a.cluster.Image, shared
 	err := removeIfExists(path + labelSuffix)
-	if err == nil && a.spec.Identity != "" { // A daemon up to release 0.6 supplies no identity.
+	if err == nil {
 		err = l.completeForNewDisk(ctx, path, a, retained)
 	}
 	if err == nil {

@@ -126,7 +126,7 @@ func run(ctx context.Context, path string, do func(*reconciler, context.Context)
 	defer unlockFormer()
 	rec.retention.period, rec.retention.former, rec.shutdownTimeout = cfg.Virtual.RetainDisks, former, cfg.Virtual.ShutdownTimeout
 	if len(cfg.Virtual.Hosts) > 1 && cfg.Virtual.Driver == config.DriverQEMU {
-		rec.port = newMigrationPort(cfg.Virtual.Port, newMigrationGate(rec.identity, cfg.Virtual.Addresses, rec.serveMigration, log), log)
+		rec.port = newMigrationPort(newMigrationGate(rec.identity, rec.serveMigration, log), log)
 	}
 	return do(rec, ctx)
 }

@@ -24,9 +24,6 @@ import (
 // From the end of step 2, only the cluster's VM table decides which copy continues (see handover.go in package
 // virtual). The source's kernel answers heartbeats for the paused guest meanwhile.
 //
-// If either host is of release 0.3, the stream is not encoded and ends the connection. There is no step 3, and the
-// source reports the transfer to the cluster.
-//
 // This file has the messages. migration_send.go and migration_receive.go exchange them. migration_source.go and
 // migration_destination.go follow the table, migration_reconcile.go connects them to the reconciler, and
 // migration_record.go lets the next rollcall-vmd continue.
@@ -43,10 +40,10 @@ type migrationDriver interface {
 type migratable interface {
 	runningVM
 	Hardware(ctx context.Context) (qemu.Hardware, error)
+	CPUFeatures(ctx context.Context) ([]string, error)
 	IsPaused(ctx context.Context) (bool, error)
 	Send(ctx context.Context, to io.Writer, report func(qemu.Progress)) error
 	Abort(ctx context.Context) (finished bool, err error)
-	Migrated(ctx context.Context) bool
 	Receive(ctx context.Context) error
 	SetConsoleOutput(output []byte) error
 	Continue(ctx context.Context, paused bool) error
@@ -57,9 +54,9 @@ type migrationOffer struct {
 	ID      uint64 `json:"id"`
 	Ordered uint64 `json:"ordered"` // Ordered identifies the migration, as in publish.VirtualMachine.
 	qemu.Hardware
-	Processor string    `json:"processor"`
-	CPU       *guestCPU `json:"cpu,omitempty"`     // CPU is nil if the source runs release 0.3.
-	Commits   bool      `json:"commits,omitempty"` // Commits is set if the source can send a migrationCommit.
+	CPU guestCPU `json:"cpu"`
+	// Commits promises a migrationCommit. It is always set, because a host of release 0.8 would otherwise skip step 3.
+	Commits bool `json:"commits,omitempty"`
 }
 
 // migrationReply is the destination's answer to each step.
@@ -67,7 +64,7 @@ type migrationReply struct {
 	Why string `json:"why,omitempty"` // Why is the reason for a refusal or failure. It is empty on success.
 	// Canceled is set together with Why if the table has ended the migration, so that the destination is not at fault.
 	Canceled bool `json:"canceled,omitempty"`
-	// Commits is set in the answer to the offer if the destination expects a migrationCommit.
+	// Commits is set in the answer that accepts an offer. See migrationOffer.Commits.
 	Commits bool `json:"commits,omitempty"`
 }
 
@@ -79,6 +76,11 @@ type migrationCommit struct {
 	Console     []byte `json:"console,omitempty"`      // Console is the recent console output.
 	// Progress holds the final figures of the transfer.
 	Progress publish.Migration `json:"progress"`
+}
+
+// errNoCommit refuses a migration in which the other host would skip step 3.
+var errNoCommit = &migrationError{
+	errors.New("the two hosts did not agree on a handover: upgrade both to release 0.8 or later"), publish.MigrationRefused,
 }
 
 // messageBytesMax leaves room for the console output in a migrationCommit.

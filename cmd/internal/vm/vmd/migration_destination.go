@@ -41,7 +41,7 @@ var (
 	errTakenOver  = errors.New("the source failed or gave the VM up before the handover")
 )
 
-// markReady makes this host ask the cluster for the VM, unless the source does that.
+// markReady makes this host ask the cluster for the VM, if the guest is complete.
 func (in *incomingMigration) markReady() {
 	if in.record.Committed && in.guest != nil {
 		ended := in.guest.Ended()
@@ -149,7 +149,7 @@ func (rec *reconciler) discardCanceled() (err error) {
 // readyReports returns the reports with which this host asks for the VMs whose guests it has received.
 func (rec *reconciler) readyReports(p *pass) (reports []publish.MachineReport) {
 	for _, in := range rec.listIncoming() {
-		if ended := in.ready.Load(); ended != nil && !isClosed(*ended) && p.desired.Handovers && p.assigned[in.ID] == nil {
+		if ended := in.ready.Load(); ended != nil && !isClosed(*ended) && p.assigned[in.ID] == nil {
 			handover := &publish.Handover{Ordered: in.Ordered, Step: publish.HandoverReady}
 			reports = append(reports, publish.MachineReport{ID: in.ID, State: publish.MachineWaits, Handover: handover})
 			p.repeatWithin(reportInterval)
@@ -181,7 +181,7 @@ func (rec *reconciler) followIncoming(ctx context.Context, p *pass, m *vm, a *as
 		}
 		why = &migrationError{fmt.Errorf("the destination could not resume the guest: %w", why), publish.MigrationDestinationFailed}
 		in.cancel(why)
-		if in.guest == nil && in.record.Stage == stageReceived && entry.IsHandedOver(in.Ordered) && p.desired.Handovers {
+		if in.guest == nil && in.record.Stage == stageReceived && entry.IsHandedOver(in.Ordered) {
 			m.report.State, m.report.Migration = publish.MachineWaits, inPhase(in.record.Migration, publish.MigrationResuming)
 			m.report.Handover = &publish.Handover{Ordered: a.spec.Ordered, Step: publish.HandoverReturned}
 			p.repeatWithin(reportInterval)
@@ -260,9 +260,6 @@ func (m *vm) confirmArrival(p *pass, a *assignment) (waiting bool) {
 		return false
 	}
 	m.report.Handover = &publish.Handover{Ordered: a.spec.Ordered, Step: publish.HandoverTaken}
-	if !p.desired.Handovers { // rollcalld has been downgraded, and submits the same order for a failed migration.
-		m.report.Move = &publish.MachineMove{Ordered: a.spec.Ordered, Over: time.Now(), Why: "it has just arrived"}
-	}
 	p.repeatWithin(reportInterval)
 	return true
 }

@@ -22,10 +22,9 @@ func (rec *reconciler) dialDestination(ctx context.Context, host string) (*tls.C
 	if err != nil {
 		return nil, err
 	}
-	desired := rec.desired.Load()
-	addresses := desired.Destinations[host]
-	if len(addresses) == 0 { // A daemon of release 0.3 lists only the first rail.
-		addresses = []string{desired.Ways[host]}
+	addresses := rec.desired.Load().Destinations[host]
+	if len(addresses) == 0 {
+		return nil, fmt.Errorf("connect to rollcall-vmd on %s: rollcalld knows no address of that host", host)
 	}
 	conn, err := dialAny(ctx, self, addresses)
 	if err != nil {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"rollcall/control/virtual"
 	"rollcall/view/publish"
 )
 
@@ -30,7 +29,6 @@ const (
 // migrationGate authenticates the connections to the migration port, and limits what they cost until then.
 type migrationGate struct {
 	identity *identityCache
-	network  netip.Prefix // network is the network from which VMs get their addresses.
 	serve    func(context.Context, *tls.Conn)
 	log      zerolog.Logger // log is rate-limited.
 
@@ -38,26 +36,25 @@ type migrationGate struct {
 	sessions chan struct{} // sessions is a semaphore with sessionsMax slots.
 
 	mu         sync.Mutex
-	vms        *publish.VirtualIDs
-	records    publish.VirtualRecords // records is nil if the daemon is of release 0.6 or older.
-	guests     map[netip.Addr]bool    // guests holds the addresses of vms. It is nil until it is needed.
-	handshakes []net.Conn             // handshakes holds the unauthenticated connections, oldest first.
+	records    publish.VirtualRecords
+	guests     map[netip.Addr]bool // guests holds the addresses in records. It is nil until it is needed.
+	handshakes []net.Conn          // handshakes holds the unauthenticated connections, oldest first.
 }
 
-func newMigrationGate(identity *identityCache, network netip.Prefix, serve func(context.Context, *tls.Conn), log zerolog.Logger) *migrationGate {
+func newMigrationGate(identity *identityCache, serve func(context.Context, *tls.Conn), log zerolog.Logger) *migrationGate {
 	return &migrationGate{
-		identity: identity, network: network, serve: serve,
+		identity: identity, serve: serve,
 		log:  log.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute}),
 		turn: make(chan struct{}, 1), sessions: make(chan struct{}, sessionsMax),
 	}
 }
 
 // setVMs records the VMs that exist on any host. It ignores nil, which means that the daemon has no view.
-func (g *migrationGate) setVMs(all *publish.VirtualIDs, records publish.VirtualRecords) {
+func (g *migrationGate) setVMs(records publish.VirtualRecords) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if all != nil {
-		g.vms, g.records, g.guests = all, records, nil
+	if records != nil {
+		g.records, g.guests = records, nil
 	}
 }
 
@@ -66,19 +63,11 @@ func (g *migrationGate) setVMs(all *publish.VirtualIDs, records publish.VirtualR
 func (g *migrationGate) isGuest(addr netip.Addr) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.vms == nil {
-		return false
-	}
 	if g.guests == nil {
 		g.guests = map[netip.Addr]bool{}
 		for _, r := range g.records {
 			for id, at := r.First, r.Address; id <= r.Last && at.IsValid(); id, at = id+1, at.Next() {
 				g.guests[at] = true
-			}
-		}
-		for _, span := range g.vms.Are {
-			for id := span[0]; id <= span[1] && g.records == nil; id++ {
-				g.guests[virtual.AddressOf(id, g.network)] = true
 			}
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"net"
-	"strconv"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -23,7 +22,6 @@ const (
 // migrationPort accepts live migrations at the addresses at which the local rollcalld accepts RPCs. The gate decides
 // which connections are served.
 type migrationPort struct {
-	number int
 	gate   *migrationGate
 	log    zerolog.Logger
 	listen func(network, address string) (net.Listener, error)
@@ -31,22 +29,18 @@ type migrationPort struct {
 	listeners map[string]context.CancelFunc
 }
 
-func newMigrationPort(number int, gate *migrationGate, log zerolog.Logger) *migrationPort {
-	return &migrationPort{number: number, gate: gate, log: log, listen: net.Listen, listeners: map[string]context.CancelFunc{}}
+func newMigrationPort(gate *migrationGate, log zerolog.Logger) *migrationPort {
+	return &migrationPort{gate: gate, log: log, listen: net.Listen, listeners: map[string]context.CancelFunc{}}
 }
 
 // update makes the port follow a new desired state. The listeners and their connections end when ctx is canceled.
 func (p *migrationPort) update(ctx context.Context, desired *publish.HostedDocument) {
-	p.gate.setVMs(desired.All, desired.Records)
-	addresses := desired.Listen
-	switch {
-	case !desired.Valid:
+	p.gate.setVMs(desired.Records)
+	if !desired.Valid {
 		return
-	case len(addresses) == 0: // A daemon of release 0.3 lists no addresses.
-		addresses = []string{":" + strconv.Itoa(p.number)}
 	}
 	obsolete := maps.Clone(p.listeners)
-	for _, address := range addresses {
+	for _, address := range desired.Listen {
 		delete(obsolete, address)
 		if p.listeners[address] == nil {
 			listening, stop := context.WithCancel(ctx)

@@ -36,7 +36,7 @@ func newPortRig(t *testing.T) *portRig {
 	must.Do(t, os.WriteFile(r.identity.keyFile, key.Ring{key.Generate()}.Text(), 0o600))
 	log := zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(*zerolog.Event, zerolog.Level, string) { r.logged.Add(1) }))
 	greet := func(_ context.Context, c *tls.Conn) { _, _ = io.WriteString(c, "hello") }
-	r.port = newMigrationPort(0, newMigrationGate(r.identity, netip.MustParsePrefix("127.0.9.0/24"), greet, log), log)
+	r.port = newMigrationPort(newMigrationGate(r.identity, greet, log), log)
 	r.port.listen = r.listen
 	return r
 }
@@ -51,7 +51,8 @@ func (r *portRig) listen(network, address string) (net.Listener, error) {
 
 // open makes the port listen on one IP address, and returns the address of its listener.
 func (r *portRig) open(ip string) string {
-	r.port.update(r.Context(), &publish.HostedDocument{Valid: true, Listen: []string{ip + ":0"}, All: &publish.VirtualIDs{Are: [][2]uint64{{1, 1}}}})
+	records := publish.VirtualRecords{{First: 1, Last: 1, Address: netip.MustParseAddr("127.0.9.1")}}
+	r.port.update(r.Context(), &publish.HostedDocument{Valid: true, Listen: []string{ip + ":0"}, Records: records})
 	return <-r.bound
 }
 

@@ -37,6 +37,9 @@ func (rec *reconciler) serveMigration(ctx context.Context, conn *tls.Conn) {
 // receiveVM performs the destination's steps of a migration, except for the last reply. A guest that has arrived
 // completely stays in rec.incoming until the table decides about it.
 func (rec *reconciler) receiveVM(ctx context.Context, offer *migrationOffer, conn net.Conn, from *bufio.Reader) error {
+	if !offer.Commits {
+		return errNoCommit
+	}
 	a, err := rec.awaitAssignment(ctx, offer)
 	if err != nil {
 		return err
@@ -45,7 +48,6 @@ func (rec *reconciler) receiveVM(ctx context.Context, offer *migrationOffer, con
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Now()) })()
 	in := &incomingMigration{migrationOffer: *offer, vmDir: vmDirPath(rec.dir, a.spec.Name, a.spec.ID), cancel: cancel}
-	in.Commits = offer.Commits && rec.desired.Load().Handovers
 	in.record = migrationRecord{Migration: publish.Migration{Ordered: offer.Ordered, From: a.spec.Host, To: a.spec.Next}, Token: a.token}
 	if err := rec.registerIncoming(in); err != nil {
 		return err
@@ -55,7 +57,7 @@ func (rec *reconciler) receiveVM(ctx context.Context, offer *migrationOffer, con
 	}
 	guest := in.guest
 	in.mu.Unlock()
-	if err != nil || !in.Commits {
+	if err != nil {
 		return err
 	}
 	rec.wake()
@@ -107,22 +109,17 @@ func (rec *reconciler) receiveGuest(ctx context.Context, in *incomingMigration, 
 		return err
 	}
 	defer toQEMU.Close()
-	if err := writeMessage(conn, migrationReply{Commits: in.Commits}); err != nil {
+	if err := writeMessage(conn, migrationReply{Commits: true}); err != nil {
 		return err
 	}
-	stream := io.Reader(from)
-	if in.Commits {
-		stream = httputil.NewChunkedReader(from)
-	}
+	stream := httputil.NewChunkedReader(from)
 	if err := receiveStream(ctx, in.guest, toQEMU, &streamReader{ctx, conn, stream}); err != nil {
 		return err
 	}
 	var commit migrationCommit
-	if in.Commits {
-		_ = conn.SetReadDeadline(time.Now().Add(replyTimeout))
-		if err := errors.Join(writeMessage(conn, migrationReply{}), readMessage(from, &commit)); err != nil {
-			return err
-		}
+	_ = conn.SetReadDeadline(time.Now().Add(replyTimeout))
+	if err := errors.Join(writeMessage(conn, migrationReply{}), readMessage(from, &commit)); err != nil {
+		return err
 	}
 	return in.applyCommit(&commit)
 }
@@ -160,9 +157,6 @@ func (rec *reconciler) startIncoming(ctx context.Context, in *incomingMigration,
 
 // resize returns the assignment with the size that the guest has, instead of the size of VMs that boot now.
 func (o *migrationOffer) resize(a *assignment) *assignment {
-	if o.CPUs == 0 {
-		return a
-	}
 	c := *a.cluster
 	c.CPUs, c.Memory = o.CPUs, o.MemoryBytes
 	return &assignment{cluster: &c, spec: a.spec, token: a.token}
@@ -203,7 +197,7 @@ func (in *incomingMigration) applyCommit(c *migrationCommit) error {
 		return err
 	}
 	r := &in.record
-	r.Paused, r.Committed = c.Paused, in.Commits
+	r.Paused, r.Committed = c.Paused, true
 	r.Migration.SentBytes, r.Migration.TotalBytes, r.Migration.Rounds = c.Progress.SentBytes, c.Progress.TotalBytes, c.Progress.Rounds
 	if err := r.save(in.vmDir, stageReceived); err != nil {
 		return err

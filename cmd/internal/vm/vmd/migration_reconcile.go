@@ -65,12 +65,3 @@ func (rec *reconciler) adoptVM(ctx context.Context, m *vm) error {
 	}
 	return nil
 }
-
-// detectUnrecordedMigration checks whether the rollcall-vmd of release 0.3, which keeps no record, has sent an
-// adopted guest.
-func (m *vm) detectUnrecordedMigration(ctx context.Context) {
-	guest, ok := m.guest.(migratable)
-	if ok && m.outgoing == nil && loadMigrationRecord(m.dir).Stage == "" && guest.Migrated(ctx) {
-		m.outgoing = interruptedMigration(migrationRecord{Migration: publish.Migration{Phase: publish.MigrationHandover}})
-	}
-}

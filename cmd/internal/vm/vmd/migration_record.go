@@ -1,7 +1,6 @@
 package vmd
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -77,7 +76,7 @@ func findVM(d *publish.HostedDocument, clusters []publish.HostedCluster, id uint
 		c := &clusters[i]
 		for j := range c.Machines {
 			if m := &c.Machines[j]; m.ID == id && slices.Contains(c.Here, m.Name) {
-				return &assignment{cluster: c, spec: m, token: cmp.Or(d.Stay, d.Right)}
+				return &assignment{cluster: c, spec: m, token: d.Stay}
 			}
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net/http/httputil"
 	"os"
 	"sync"
@@ -23,7 +22,6 @@ type transfer struct {
 
 	conn    *tls.Conn
 	replies *bufio.Reader
-	commits bool // commits is set if the destination expects a migrationCommit.
 
 	mu     sync.Mutex
 	record migrationRecord // record is guarded by mu.
@@ -74,13 +72,7 @@ func (rec *reconciler) sendVM(ctx context.Context, t *transfer, a *assignment) e
 	if err := t.sendStream(ctx); err != nil {
 		return err
 	}
-	if err := t.checkDestination(offer); err != nil {
-		return err
-	}
 	t.setPhase(publish.MigrationHandover)
-	if !t.commits {
-		return nil
-	}
 	return t.sendCommit(ctx)
 }
 
@@ -94,7 +86,8 @@ func (t *transfer) prepare(ctx context.Context, a *assignment) (_ *migrationOffe
 	if offer.Hardware, err = t.guest.Hardware(ctx); err != nil {
 		return nil, err
 	}
-	if err := offer.describeCPU(ctx, t.guest); err != nil {
+	offer.CPU.Model = qemu.CPUModel()
+	if offer.CPU.Features, err = t.guest.CPUFeatures(ctx); err != nil {
 		return nil, err
 	}
 	paused, err := t.guest.IsPaused(ctx)
@@ -116,24 +109,10 @@ func (t *transfer) sendOffer(offer *migrationOffer) error {
 	if err != nil {
 		return err
 	}
-	t.commits = reply.Commits
-	return t.checkDestination(offer)
-}
-
-// checkDestination returns an error if the destination is of release 0.3 and would change the VM.
-func (t *transfer) checkDestination(offer *migrationOffer) error {
-	harm := ""
-	switch {
-	case t.commits:
-		return nil
-	case t.state().Paused:
-		harm = "would resume the paused guest"
-	case offer.IsPadded():
-		harm = "cannot protect the memory of an emulated guest from a bug in QEMU"
-	default:
-		return nil
+	if !reply.Commits {
+		return errNoCommit
 	}
-	return &migrationError{fmt.Errorf("the destination runs release 0.3, which %s: upgrade it first", harm), publish.MigrationRefused}
+	return nil
 }
 
 // sendStream sends the guest's state, and returns when the destination has confirmed that it has all of it.
@@ -149,14 +128,10 @@ func (t *transfer) sendStream(ctx context.Context) error {
 			cancel(err)
 		}
 	}()
-	stream, end := io.Writer(stallGuard{t.conn}), t.conn.CloseWrite
-	if t.commits {
-		chunks := httputil.NewChunkedWriter(stream)
-		stream, end = chunks, chunks.Close
-	}
+	stream := httputil.NewChunkedWriter(stallGuard{t.conn})
 	err := t.guest.Send(ctx, stream, t.setProgress)
 	if err == nil {
-		err = end()
+		err = stream.Close()
 	}
 	wait := replyTimeout
 	if err != nil {

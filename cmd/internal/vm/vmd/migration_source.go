@@ -1,7 +1,6 @@
 package vmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,10 +64,6 @@ func interruptedMigration(r migrationRecord) *outgoingMigration {
 // migration has ended.
 func (rec *reconciler) followOutgoing(ctx context.Context, p *pass, m *vm, a *assignment) error {
 	d := m.outgoing
-	if d.unattended { // Release 0.3 leaves no record.
-		last := &d.record.Migration
-		last.Ordered, last.To = cmp.Or(last.Ordered, a.spec.Ordered), cmp.Or(last.To, a.spec.Next)
-	}
 	last, entry := d.state().Migration, tableEntry(a.spec)
 	action := entry.SourceAction(a.spec.Host, last.Ordered)
 	// The VM cannot leave this host before the phase MigrationHandover, which the record on disk does not show.
@@ -85,7 +80,7 @@ func (rec *reconciler) followOutgoing(ctx context.Context, p *pass, m *vm, a *as
 	return nil
 }
 
-// reportOutgoing reports the progress of an undecided migration, and the result of its transfer once there is one.
+// reportOutgoing reports the progress of an undecided migration, and any failure of its transfer.
 func (m *vm) reportOutgoing() {
 	d := m.outgoing
 	r := d.state()
@@ -94,12 +89,8 @@ func (m *vm) reportOutgoing() {
 		now.Phase = publish.MigrationSwitching
 	}
 	m.report.Migration = &now
-	switch {
-	case !isClosed(d.done) || m.report.Move != nil:
-	case d.err != nil:
+	if isClosed(d.done) && d.err != nil && m.report.Move == nil {
 		m.report.Move = &publish.MachineMove{Ordered: now.Ordered, Over: time.Now(), Why: endedAs(now, publish.MigrationStayed, d.err).Why}
-	case !d.commits:
-		m.report.Move = &publish.MachineMove{Ordered: now.Ordered, Over: time.Now()}
 	}
 }
 

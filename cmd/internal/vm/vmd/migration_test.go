@@ -3,10 +3,10 @@ package vmd
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -28,8 +28,7 @@ type migrationHost struct {
 	*fakeDriver
 	name, dir, keyFile string
 	rec                *reconciler
-	ways               map[string]string
-	oldDaemon          bool // oldDaemon is set if the host's rollcalld does not support handovers.
+	destinations       map[string][]string
 
 	mu    sync.Mutex // mu guards the fields below, and those of the guest.
 	guest *fakeGuest
@@ -76,19 +75,19 @@ func (h *migrationHost) Adopt(context.Context, string) (runningVM, error) {
 func (h *migrationHost) Plug(uint64) error   { return nil }
 func (h *migrationHost) Unplug(uint64) error { return nil }
 
-func (g *fakeGuest) Ended() <-chan struct{}                  { return g.ended }
-func (g *fakeGuest) ConsoleOutput(context.Context) string    { return "" }
-func (g *fakeGuest) SetConsoleOutput([]byte) error           { return nil }
-func (g *fakeGuest) IsPaused(context.Context) (bool, error)  { return g.host.state() == "paused", nil }
-func (g *fakeGuest) Abort(ctx context.Context) (bool, error) { return g.Migrated(ctx), nil }
+func (g *fakeGuest) Ended() <-chan struct{}                        { return g.ended }
+func (g *fakeGuest) ConsoleOutput(context.Context) string          { return "" }
+func (g *fakeGuest) SetConsoleOutput([]byte) error                 { return nil }
+func (g *fakeGuest) IsPaused(context.Context) (bool, error)        { return g.host.state() == "paused", nil }
+func (g *fakeGuest) CPUFeatures(context.Context) ([]string, error) { return []string{"aes"}, nil }
 
 func (g *fakeGuest) Hardware(context.Context) (qemu.Hardware, error) {
 	return qemu.Hardware{Accelerator: qemu.Emulated}, nil
 }
 
-func (g *fakeGuest) Migrated(context.Context) (sent bool) {
+func (g *fakeGuest) Abort(context.Context) (sent bool, _ error) {
 	g.host.locked(func() { sent = g.sent })
-	return sent
+	return sent, nil
 }
 
 func (g *fakeGuest) Kill() error {
@@ -159,7 +158,7 @@ func (h *migrationHost) follow(entry publish.VirtualMachine, want string) (repor
 	c := *twoVMCluster()
 	m := &c.Machines[1]
 	m.Host, m.Next, m.Disk, m.Moving, m.Ordered = entry.Host, entry.Next, entry.Disk, entry.Moving, entry.Ordered
-	d := &publish.HostedDocument{Valid: true, Moves: true, Handovers: !h.oldDaemon, Ways: h.ways}
+	d := &publish.HostedDocument{Valid: true, Destinations: h.destinations}
 	if m.Host == h.name {
 		d.Clusters = []publish.HostedCluster{c}
 	} else if m.Moving {
@@ -186,7 +185,6 @@ var (
 	transferring    = publish.VirtualMachine{Host: "n1", Next: "n2", Moving: true, Ordered: 5}
 	canceled        = publish.VirtualMachine{Host: "n1", Ordered: 5}
 	sourceLost      = publish.VirtualMachine{Host: "n2", Disk: "n1", Ordered: 5}
-	movedDirectly   = publish.VirtualMachine{Host: "n2", Ordered: 5}
 	handedOver      = publish.VirtualMachine{Host: "n2", Next: "n1", Moving: true, Ordered: 6}
 	taken           = publish.VirtualMachine{Host: "n2", Ordered: 6}
 	returned        = publish.VirtualMachine{Host: "n1", Ordered: 6}
@@ -202,7 +200,8 @@ func transferGuest(t *testing.T, prepare func(from, to *migrationHost)) (from, t
 	defer l.Close()
 	newHost := func(name string) *migrationHost {
 		h := &migrationHost{
-			T: t, fakeDriver: &fakeDriver{}, name: name, dir: t.TempDir(), keyFile: keyFile, ways: map[string]string{"n2": l.Addr().String()},
+			T: t, fakeDriver: &fakeDriver{}, name: name, dir: t.TempDir(), keyFile: keyFile,
+			destinations: map[string][]string{"n2": {l.Addr().String()}},
 		}
 		h.restart()
 		return h
@@ -216,7 +215,7 @@ func transferGuest(t *testing.T, prepare func(from, to *migrationHost)) (from, t
 	from.follow(transferring, "")
 	conn, err := l.Accept()
 	must.Do(t, err)
-	newMigrationGate(to.rec.identity, netip.Prefix{}, to.rec.serveMigration, to.rec.log).admit(t.Context(), conn)
+	newMigrationGate(to.rec.identity, to.rec.serveMigration, to.rec.log).admit(t.Context(), conn)
 	for !isClosed(from.rec.vms[8].outgoing.done) && len(to.rec.readyReports(to.rec.pass)) == 0 {
 		interruptible.Sleep(t.Context(), reasonWait/10)
 	}
@@ -324,15 +323,33 @@ func TestCanceledMigrationRestoresGuest(t *testing.T) {
 	}
 }
 
-// TestMigrationWithoutHandover checks the exchange of release 0.3, in which the source reports the transfer.
-func TestMigrationWithoutHandover(t *testing.T) {
-	from, to := transferGuest(t, func(_, to *migrationHost) { to.oldDaemon = true })
-	if r := from.follow(transferring, "paused").Move; r == nil || r.Why != "" || r.Ordered != 5 {
-		t.Fatalf("after the transfer, the source reports %+v", r)
+// TestMigrationWithoutCommitIsRefused plays each side of a host that would skip the handover.
+func TestMigrationWithoutCommitIsRefused(t *testing.T) {
+	keyFile := filepath.Join(t.TempDir(), "key")
+	must.Do(t, os.WriteFile(keyFile, key.Ring{key.Generate()}.Text(), 0o600))
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must.Do(t, err)
+	defer l.Close()
+	h := &migrationHost{
+		T: t, fakeDriver: &fakeDriver{}, name: "n1", dir: t.TempDir(), keyFile: keyFile,
+		destinations: map[string][]string{"n2": {l.Addr().String()}},
 	}
-	to.restart()
-	to.follow(movedDirectly, "running")
-	from.follow(movedDirectly, "none")
+	h.restart()
+	if err := h.rec.receiveVM(t.Context(), &migrationOffer{ID: 8, Ordered: 5}, nil, nil); !errors.Is(err, errNoCommit) {
+		t.Errorf("the destination answers the offer with %v", err)
+	}
+
+	h.follow(publish.VirtualMachine{Host: "n1"}, "rebooted")
+	h.follow(transferring, "rebooted")
+	conn, err := l.Accept()
+	must.Do(t, err)
+	acceptWithoutCommit := func(_ context.Context, c *tls.Conn) {
+		_ = readMessage(bufio.NewReader(c), new(migrationOffer))
+		_ = writeMessage(c, migrationReply{})
+	}
+	newMigrationGate(h.rec.identity, acceptWithoutCommit, h.rec.log).admit(t.Context(), conn)
+	<-h.rec.vms[8].outgoing.done
+	wantOutcome(t, h.follow(canceled, "rebooted"), publish.MigrationStayed, publish.MigrationRefused)
 }
 
 // FuzzMigrationMessages checks that no message from another host makes the reader panic.

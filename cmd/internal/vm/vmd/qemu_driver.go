@@ -123,7 +123,7 @@ func (e *qemuDriver) launch(ctx context.Context, vmDir string, a *assignment, fr
 		MAC: macOf(addr.Addr()), MTU: mtu, Accelerator: accel,
 	}
 	if from != nil {
-		options.Type, options.From, options.CPUFeatures = from.Type, from.stream, from.cpuFeatures()
+		options.Type, options.From, options.CPUFeatures = from.Type, from.stream, from.CPU.Features
 		options.Padded = from.IsPadded()
 	} else if e.Virtual.Driver == config.DriverQEMU {
 		options.Padded = accel.NeedsPadding()

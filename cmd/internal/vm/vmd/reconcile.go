@@ -19,7 +19,7 @@ import (
 // and opens no fence, and stops only those VMs whose shared disks another host has claimed.
 type pass struct {
 	desired *publish.HostedDocument
-	// token is the host's current fencing token. It is desired.Stay, or desired.Right if rollcalld is of release 0.2.
+	// token is the host's current fencing token. It is nil if the host has none.
 	token *publish.Right
 	// reconnected is set if rollcalld may have been restarted since the VM's previous step.
 	reconnected bool
@@ -35,7 +35,7 @@ func (p *pass) repeatWithin(d time.Duration) { p.next = min(p.next, d) }
 // reconcile begins a pass, which makes the running VMs match the desired state. It returns the time until it should be
 // called again. reconnected is set for the first desired state on a new connection to rollcalld.
 func (rec *reconciler) reconcile(ctx context.Context, desired *publish.HostedDocument, reconnected bool) time.Duration {
-	p := &pass{desired: desired, token: cmp.Or(desired.Stay, desired.Right), assigned: map[uint64]*assignment{}, next: retryMax}
+	p := &pass{desired: desired, token: desired.Stay, assigned: map[uint64]*assignment{}, next: retryMax}
 	rec.desired.Store(desired)
 	for _, a := range p.assignments() {
 		p.assigned[a.spec.ID] = a
@@ -63,7 +63,7 @@ func (rec *reconciler) advance(ctx context.Context) time.Duration {
 			s.cancel()
 			delete(rec.vms, id)
 		} else if r := p.latestReport(s); r != nil {
-			rec.explainStorageWait(&p, s, r)
+			rec.explainStorageWait(s, r)
 			reports = append(reports, *r)
 		} else if s.result.disk != nil && p.desired.Records != nil {
 			reports = append(reports, publish.MachineReport{ID: id, Disk: s.result.disk})
@@ -387,15 +387,9 @@ func (p *pass) latestReport(s *stepper) *publish.MachineReport {
 	} else if !s.mayStart || s.task == nil {
 		return nil
 	}
-	// The optional fields are sent only if rollcalld has shown that it knows them.
+	// Without a view, rollcalld has neither a token nor records with which to compare these fields.
 	if p.desired.Stay == nil {
 		r.Right = nil
-	}
-	if !p.desired.Moves {
-		r.Move = nil
-	}
-	if !p.desired.Handovers {
-		r.Migration, r.Handover = nil, nil
 	}
 	if r.Disk = s.result.disk; p.desired.Records == nil {
 		r.Disk, r.HostFault, r.Offline = nil, false, ""

@@ -1,7 +1,6 @@
 package vmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -233,7 +232,7 @@ func (rec *reconciler) removeTrialVM(ctx context.Context, m *vm) (err error) {
 	return m.discard()
 }
 
-// resumeControl begins a step that makes the reconciler follow each adopted VM that is running.
+// resumeControl makes the reconciler follow each adopted VM that is running.
 func (rec *reconciler) resumeControl(ctx context.Context) {
 	for _, m := range rec.vms {
 		if m.guest == nil {
@@ -242,12 +241,7 @@ func (rec *reconciler) resumeControl(ctx context.Context) {
 		rec.log.Info().Str("machine", filepath.Base(m.dir)).Msg("adopted a running VM")
 		rec.watch(ctx, m)
 		m.steps.result.report = m.fullReport()
-		rec.beginStep(ctx, m, func(ctx context.Context) stepResult {
-			m.detectUnrecordedMigration(ctx)
-			return stepResult{report: m.fullReport()}
-		})
 	}
-	rec.awaitSteps(cmp.Or(rec.stepWait, stepWait))
 }
 
 // stopAll stops all VMs that an earlier process left running. It keeps the directories that contain a disk or a

@@ -15,15 +15,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rollcall/cmd/internal/host/disk"
-	"rollcall/cmd/internal/vm/vmhost"
 )
 
 // A mount point without its file system looks like empty storage, so a host must prove that it sees the storage of the
 // other hosts before it trusts the absence of a disk. The proof passes through the storage itself:
 //
 //  1. A host that has never confirmed the storage creates its own file in hostsDir.
-//  2. It confirms the storage once it sees the file of another host, or a disk that another host has locked. The second
-//     proof is needed while the other hosts run release 0.3. No other host can write to a bare mount point.
+//  2. It confirms the storage once it sees the file of another host. No other host can write to a bare mount point.
 //  3. It then writes one random token to both its file in hostsDir and the local storageTokenFile.
 //  4. From then on, it accepts only storage that contains the token, even if all other hosts agree on another one.
 //
@@ -119,7 +117,7 @@ func (d *sharedDisks) confirm() (confirmed bool, _ error) {
 		return false, err
 	case alone && len(disks) == 0: // The only host has nothing to lose yet, and the storage may still be mounted.
 		return true, nil
-	case alone || slices.ContainsFunc(disks, d.isLockedElsewhere):
+	case alone:
 		return true, d.storeToken()
 	case len(disks) == 0:
 		return false, d.unconfirmedError()
@@ -152,20 +150,6 @@ func (d *sharedDisks) announce() ([]string, error) {
 		return nil, err
 	}
 	return listCurrent(dir) // Of two hosts that start simultaneously, at least one now sees the other.
-}
-
-// isLockedElsewhere reports whether a disk is locked although this host does not have its VM.
-func (d *sharedDisks) isLockedElsewhere(name string) bool {
-	if _, err := os.Stat(filepath.Join(d.local, strings.TrimSuffix(name, diskSuffix))); !errors.Is(err, fs.ErrNotExist) {
-		return false
-	}
-	f, err := os.Open(filepath.Join(d.dir, name))
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	locked, _ := vmhost.IsLocked(f)
-	return locked
 }
 
 // storeToken writes a new token to the storage and then to this host.

@@ -90,7 +90,7 @@ func (d *sharedDisks) testLocks() error {
 		}
 	}
 	local := vmhost.CheckLocks(d.local, filepath.Dir(d.dir))
-	t.own.Works = local == nil && t.changes < lockChangesMin && (t.own.Works || d.seesLockOfRelease())
+	t.own.Works = local == nil && t.changes < lockChangesMin && t.own.Works
 	t.works.Store(t.own.Works)
 	t.writeStamp()
 	if local != nil {
@@ -178,17 +178,6 @@ func (d *sharedDisks) otherTesters() []string {
 	return slices.DeleteFunc(hosts, func(host string) bool { return host == d.node })
 }
 
-// seesLockOfRelease reports whether this is the first host to take part in the test, and sees the lock of a VM that
-// runs elsewhere. The other hosts then run a release up to 0.4. The test continues, because a program on this host
-// could hold that lock.
-func (d *sharedDisks) seesLockOfRelease() bool {
-	if len(d.otherTesters()) > 0 {
-		return false
-	}
-	disks, _ := d.listDisks()
-	return slices.ContainsFunc(sample(disks), d.isLockedElsewhere)
-}
-
 // sample shuffles names, and returns up to lockSampleMax of them.
 func sample(names []string) []string {
 	mathrand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
@@ -238,7 +227,7 @@ func (d *sharedDisks) checkReady() error {
 }
 
 // reliesOnLocksOf reports whether this host may rely on the locks of another host, which may have failed since. A host
-// without a file runs a release that does not test its locks, or an operator has declared it to be off.
+// has no file if an operator has declared it to be off, or if it has last run a release up to 0.4.
 func (d *sharedDisks) reliesOnLocksOf(host string) bool {
 	revalidate(filepath.Join(d.dir, locksDir))
 	stamp, _, err := readLockFile(d.lockFile(host))

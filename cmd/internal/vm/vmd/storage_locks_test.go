@@ -125,18 +125,6 @@ func TestResultOfLockTestStandsUntilItIsRefuted(t *testing.T) {
 	}
 }
 
-func TestFirstUpgradedHostTestsLocksWithDisks(t *testing.T) {
-	d := sharedAt(t, "n1", t.TempDir())
-	writeFile(t, d.path("db2.8"), "data")
-	expectStart(t, "another host may still be upgraded", d, "n2", errTestingLocks)
-	endLockTest(d)
-	expectStart(t, "no lock is visible", d, "n2", errUntestedLocks)
-	disk, err := lockDisk(d.path("db2.8"))
-	must.Do(t, err)
-	defer disk.Close()
-	expectStart(t, "another host has locked a disk", d, "n2", nil)
-}
-
 // newLocklessHost returns a reconciler whose VMs take no locks.
 func newLocklessHost(t *testing.T, disks *sharedDisks) (*reconciler, *fakeDriver) {
 	d := &fakeDriver{runs: map[string]*fakeVM{}}

@@ -40,7 +40,7 @@ func (rec *reconciler) monitorStorage(ctx context.Context) {
 	}
 	for {
 		report := rec.probeStorage(ctx, storageProbeTimeout)
-		if d := rec.desired.Load(); d != nil && d.Storage {
+		if rec.desired.Load() != nil {
 			report := report
 			if rec.disks == nil {
 				report.Problem, report.ImageProblem = "", report.Problem
@@ -156,12 +156,12 @@ func (rec *reconciler) needsSharedStorage(m *vm, a *assignment) bool {
 
 // explainStorageWait puts the storage's problem, if there is one, into the report on a VM that cannot start because of
 // it. If the VM needs the shared storage, rollcalld then hands the VM over to another host.
-func (rec *reconciler) explainStorageWait(p *pass, s *stepper, r *publish.MachineReport) {
+func (rec *reconciler) explainStorageWait(s *stepper, r *publish.MachineReport) {
 	problem := rec.storage.problem.Load()
 	switch {
 	case problem == nil || hasProcess(r):
 	case s.needsStorage:
-		r.State, r.Since, r.Why, r.NeedsStorage = publish.MachineWaits, problem.Since, problem.Problem, p.desired.Storage
+		r.State, r.Since, r.Why, r.NeedsStorage = publish.MachineWaits, problem.Since, problem.Problem, true
 	case s.mayStart && s.task != nil && r.Why == "": // The start has not finished, and may be reading an image.
 		r.Why = problem.Problem
 	}

@@ -118,7 +118,7 @@ const (
 // assign sends a desired state in which the host should run the given VMs.
 func (h *storageHost) assign(valid bool, ids ...uint64) {
 	h.t.Helper()
-	d := &publish.HostedDocument{Valid: valid, Storage: true}
+	d := &publish.HostedDocument{Valid: valid}
 	for _, id := range ids {
 		name, spec := "web1", publish.VirtualSpec{Name: "web"}
 		if id == withDisk {

@@ -77,7 +77,8 @@ func TestOnlyHostRemembersStorageOnceItHasDisks(t *testing.T) {
 	expectVerdict(t, "without the mount", d, "is not the storage")
 }
 
-// TestStorageOfReleasedHostsIsAccepted covers the first host that is upgraded from release 0.3.
+// TestStorageOfReleasedHostsIsAccepted covers the first host that starts on the storage of release 0.3, which has
+// only disks.
 func TestStorageOfReleasedHostsIsAccepted(t *testing.T) {
 	d := sharedAt(t, "n1", t.TempDir())
 	writeFile(t, d.path("db1.7"), "data")
@@ -87,20 +88,13 @@ func TestStorageOfReleasedHostsIsAccepted(t *testing.T) {
 		!strings.Contains(err.Error(), "no other host") {
 		t.Errorf("creating a disk on storage that is not confirmed gives %v", err)
 	}
-	disk, err := lockDisk(d.path("db1.7"))
-	must.Do(t, err)
-	defer disk.Close()
-	own := filepath.Join(d.local, "db1.7")
-	must.Do(t, makeDir(own))
-	expectVerdict(t, "this host's own VM has the lock", d, "usable")
-	must.Do(t, os.Remove(own))
-	expectVerdict(t, "another host has the lock", d, "confirmed")
 }
 
 func diskAssignment(image, previousHost string, unavailable ...string) *assignment {
 	return &assignment{
 		cluster: &publish.HostedCluster{VirtualSpec: publish.VirtualSpec{Image: image}, Unavailable: unavailable},
-		spec:    &publish.VirtualMachine{ID: 7, Disk: previousHost},
+		spec:    &publish.VirtualMachine{ID: 7, Identity: testIdentity, Disk: previousHost},
+		images:  filepath.Dir(image),
 	}
 }
 

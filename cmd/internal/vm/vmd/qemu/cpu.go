@@ -13,18 +13,6 @@ import (
 // migration. The flags in /proc/cpuinfo cannot ensure that, because the features also depend on KVM and on the version
 // of QEMU, so this file asks QEMU for them.
 
-// CPUDescription describes the host's CPU. For an emulated guest it is the CPU model, whose time stamp counter the
-// guest uses. For a KVM guest it also contains the host's flags. Release 0.3 accepts a migration only if the
-// descriptions of both hosts are equal, so the format must not change.
-func (a Accelerator) CPUDescription() string {
-	if a == Emulated {
-		return CPUModel()
-	}
-	flags := strings.Fields(cpuinfo("flags"))
-	slices.Sort(flags)
-	return CPUModel() + " with " + strings.Join(flags, " ")
-}
-
 // CPUModel returns the model name of the host's CPU.
 func CPUModel() string { return cpuinfo("model name") }
 
@@ -49,17 +37,6 @@ func (o *Options) cpuArgument() string {
 		cpu += "," + feature + "=off"
 	}
 	return cpu
-}
-
-// HidesCPUFeatures reports whether the guest sees fewer CPU features than this host could provide.
-func (m *Machine) HidesCPUFeatures() (bool, error) {
-	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", m.process.PID))
-	if err != nil {
-		return false, fmt.Errorf("read QEMU's command line: %w", err)
-	}
-	_, after, _ := strings.Cut(string(line), "\x00-cpu\x00")
-	cpu, _, _ := strings.Cut(after, "\x00")
-	return strings.Contains(cpu, "=off"), nil
 }
 
 // CPUFeatures returns the sorted names of the CPU features that the guest sees.

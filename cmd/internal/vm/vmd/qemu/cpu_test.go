@@ -16,29 +16,26 @@ func TestGuestKeepsItsCPUFeatures(t *testing.T) {
 		t.Skip("needs QEMU: ", err)
 	}
 	must.NeedRoot(t, "needs root, because each VM has its own user")
-	startWith := func(features []string) (seen []string, hides bool, err error) {
+	startWith := func(features []string) (seen []string, err error) {
 		m, err := Start(t.Context(), t.TempDir(), Options{Name: "cpu", CPUs: 1, Megabytes: 32, Accelerator: Emulated, CPUFeatures: features}, nil)
 		if err != nil {
-			return nil, false, err
+			return nil, err
 		}
 		defer m.Kill()
-		hides, err = m.HidesCPUFeatures()
-		must.Do(t, err)
-		seen, err = m.CPUFeatures(t.Context())
-		return seen, hides, err
+		return m.CPUFeatures(t.Context())
 	}
-	all, _, err := startWith(nil)
+	all, err := startWith(nil)
 	must.Do(t, err)
 	fewer := without(all, []string{"aes", "sse4.2"})
 	if len(fewer) != len(all)-2 {
 		t.Fatalf("the emulated CPU lacks aes or sse4.2: %v", all)
 	}
 	for _, want := range [][]string{all, fewer} {
-		if seen, hides, err := startWith(want); err != nil || !slices.Equal(seen, want) || hides != (len(want) < len(all)) {
-			t.Errorf("the guest gains %v and loses %v; features are hidden: %v; error: %v", without(seen, want), without(want, seen), hides, err)
+		if seen, err := startWith(want); err != nil || !slices.Equal(seen, want) {
+			t.Errorf("the guest gains %v and loses %v; error: %v", without(seen, want), without(want, seen), err)
 		}
 	}
-	if _, _, err := startWith(append(fewer, "future")); err == nil ||
+	if _, err := startWith(append(fewer, "future")); err == nil ||
 		!strings.HasSuffix(err.Error(), "lacks CPU features that the guest has: future") {
 		t.Errorf("with a feature that this host lacks: %v", err)
 	}

@@ -21,9 +21,8 @@ import (
 type Hardware struct {
 	Type        string      `json:"type"` // Type is the exact QEMU machine type.
 	Accelerator Accelerator `json:"accelerator"`
-	// CPUs and MemoryBytes are 0 if the source is of release 0.3. MemoryBytes includes any padding.
-	CPUs        int    `json:"cpus,omitempty"`
-	MemoryBytes uint64 `json:"memory,omitempty"`
+	CPUs        int         `json:"cpus,omitempty"`
+	MemoryBytes uint64      `json:"memory,omitempty"` // MemoryBytes includes any padding.
 }
 
 // Hardware returns the hardware with which the VM was started.

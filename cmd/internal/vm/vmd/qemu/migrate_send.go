@@ -182,9 +182,3 @@ func (m *Machine) Abort(ctx context.Context) (finished bool, err error) {
 	}
 	return false, fmt.Errorf("abort the migration: %w", err)
 }
-
-// Migrated reports whether the VM is paused here because its complete state has been sent to another host.
-func (m *Machine) Migrated(ctx context.Context) bool {
-	var now status
-	return m.monitor.do(ctx, "query-status", nil, &now) == nil && now.State == statusMigrated
-}
