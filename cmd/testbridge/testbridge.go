@@ -44,7 +44,6 @@ const (
 	DefaultQuarantine    = config.DefaultQuarantine
 	PersistentSuffix     = disk.PersistentSuffix
 	PingAnswered         = prober.Answered
-	RecordFile           = statedir.RecordFile
 	StateFileMode        = statedir.Mode
 	QEMUEmulated         = qemu.Emulated
 	QEMUOperatorFile     = qemu.OperatorFile
@@ -52,12 +51,14 @@ const (
 
 // The functions that read and write a daemon's files.
 var (
-	LoadConfig    = config.Load
-	RegistersPath = config.Registers
-	CreateKey     = key.Create
-	LoadKey       = key.Load
-	LoadRecord    = statedir.LoadRecord
-	ReplaceFile   = disk.Replace
+	LoadConfig      = config.Load
+	RegistersPath   = config.Registers
+	CreateKey       = key.Create
+	LoadKey         = key.Load
+	LoadRecord      = statedir.LoadRecord
+	SaveRecord      = statedir.OpenFounder
+	ReplaceOriginal = disk.ReplaceOriginal
+	ReplaceFile     = disk.Replace
 )
 
 // GroupNodesMaxAt limits the intervals that the benchmark tries.

@@ -57,12 +57,12 @@ func testOutagesQuarantineNobody(t T) {
 	r.must(r.Signal(syscall.SIGCONT, late))
 }
 
-// hangDisk blocks a founder's next write of its record until release is called. The daemon reads the old record first,
-// and hangDisk replaces that file with a FIFO.
+// hangDisk blocks a founder's next write of its record until release is called. Each write first reads
+// identity.json, and hangDisk replaces that file with a FIFO.
 func (r *rig) hangDisk(name string) (release func()) {
 	r.Helper()
 	dir, epoch := filepath.Join(r.named(name).Dir, "state"), r.status(name).Epoch
-	path := filepath.Join(dir, testbridge.RecordFile)
+	path := filepath.Join(dir, "identity.json")
 	for ctx := r.waitContext(); ; time.Sleep(10 * time.Millisecond) { // A write in progress would replace the FIFO.
 		record, err := testbridge.LoadRecord(dir)
 		r.must(err)

@@ -22,7 +22,7 @@ func TestLeaderResigns(t *testing.T) {
 		r.must(err)
 		r.agreed(r.without(victim)...)
 		n := r.named(old)
-		record := filepath.Join(n.Dir, "state", "instance")
+		record := filepath.Join(n.Dir, "state", "record.json")
 		if what == "graceful stop" {
 			r.must(r.Terminate(syscall.SIGTERM, old))
 		} else { // A rename cannot replace a directory that is not empty.

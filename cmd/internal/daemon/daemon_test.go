@@ -338,7 +338,7 @@ func TestDamagedRecordStopsTheStart(t *testing.T) {
 	must.Do(t, os.WriteFile(filepath.Join(state, statedir.RecordFile), []byte("{"), 0o600))
 	c := command()
 	c.SetArgs([]string{"--check", "--config", path})
-	if err := c.Execute(); err == nil || !strings.Contains(err.Error(), state) || !strings.Contains(err.Error(), "remove "+statedir.WholeRecordFile) {
+	if err := c.Execute(); err == nil || !strings.Contains(err.Error(), state) || !strings.Contains(err.Error(), "remove "+statedir.RecordFile) {
 		t.Errorf("got %v, want an error that names the remedy", err)
 	}
 }

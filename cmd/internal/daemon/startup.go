@@ -128,7 +128,7 @@ func (a *arguments) awaitPlan(ctx context.Context, hangups <-chan os.Signal) (*p
 		}
 		watched, delay := []string{cfg.File, cfg.KeyFile}, reopenDelay
 		if p == nil { // With a plan, each attempt writes the record itself, so watching it would cause a wake-up.
-			for _, file := range []string{statedir.RecordFile, statedir.WholeRecordFile, statedir.IdentityFile} {
+			for _, file := range []string{statedir.RecordFile, statedir.IdentityFile} {
 				watched = append(watched, filepath.Join(cfg.StateDir, file))
 			}
 			delay = settleDelay

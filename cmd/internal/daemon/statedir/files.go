@@ -15,9 +15,7 @@ import (
 
 // These constants describe the files in state_dir.
 const (
-	RecordFile       = "instance"              // the founder's record in the old format; see compat.go
-	WholeRecordFile  = "record.json"           // the complete founder's record
-	ReservedFile     = "reserved.json"         // one rare field of that record; see compat.go
+	RecordFile       = "record.json"           // the founder's record; see founder.go
 	IdentityFile     = "identity.json"         // the record's identity, founders and owner; see identity.go
 	FormerRecordFile = "former-record.json"    // the record that a founder had before it joined another cluster
 	foundersFile     = "founders.json"         // the identity and the founders, on a node that is no founder
@@ -33,10 +31,10 @@ const (
 
 // RemoveAbandoned deletes the temporary files of interrupted writes. A founder may need the space for its record.
 func RemoveAbandoned(dir string) {
-	for _, file := range []string{
-		RecordFile, WholeRecordFile, ReservedFile, IdentityFile, FormerRecordFile,
-		foundersFile, rostersFile, departuresFile, ExpectedFile, LeftFile, SinceFile, EventsFile,
-	} {
+	files := []string{
+		RecordFile, IdentityFile, FormerRecordFile, foundersFile, rostersFile, departuresFile, ExpectedFile, LeftFile, SinceFile, EventsFile,
+	}
+	for _, file := range append(files, oldFiles...) {
 		disk.RemoveAbandoned(filepath.Join(dir, file))
 	}
 }
@@ -66,6 +64,18 @@ func Save(dir, file string, v any) error {
 		return nil
 	}
 	return disk.Replace(filepath.Join(dir, file), b, Mode)
+}
+
+// encodeLine returns a line of JSON for a part of the founder's record.
+func encodeLine(v any) []byte {
+	text, _ := json.Marshal(v) // Encoding a record cannot fail.
+	return append(text, '\n')
+}
+
+// exists reports whether dir has an entry with that name.
+func exists(dir, file string) bool {
+	_, err := os.Lstat(filepath.Join(dir, file))
+	return err == nil
 }
 
 // contains reports whether a file is readable and consists of exactly these bytes.

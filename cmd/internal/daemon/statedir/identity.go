@@ -2,7 +2,6 @@ package statedir
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,60 +15,61 @@ import (
 	"rollcall/control/record"
 )
 
-// identity is the content of IdentityFile. These fields of the record have a file of their own, because releases before
-// 0.7 would reject them in WholeRecordFile.
+// identity is the content of IdentityFile, which holds the fields of the record that rarely change.
 type identity struct {
 	Founders record.FounderList `json:"founders"`
 	Owner    record.Owner       `json:"owner"`
-	// ClosedAt applies only to the instance ClosedIn, because an older release may have begun and closed another one.
+	// ClosedAt applies only to the instance ClosedIn, because RecordFile is written separately and may show another one.
 	ClosedAt uint64 `json:"closed_at,omitempty"`
 	ClosedIn uint32 `json:"closed_in,omitempty"`
 	Hardware string `json:"hardware,omitempty"` // Hardware is the last hardwareID that a daemon could read.
 }
 
-// loadIdentity adds the fields in IdentityFile to a record. It also notices if the record is no original. The argument
-// whole is the content of WholeRecordFile.
-func loadIdentity(dir string, whole []byte, r *record.InstanceRecord) error {
+// loadIdentity returns the content of IdentityFile, or nil if the file does not exist.
+func loadIdentity(dir string) (*identity, error) {
 	id := new(identity)
 	text, err := loadRecordFile(dir, IdentityFile, id, id.Founders.Validate)
-	if r.Founders, r.Owner = id.Founders, id.Owner; id.ClosedIn == r.Instance {
-		r.ClosedAt = id.ClosedAt
-	}
 	if text == nil {
-		id = nil
+		return nil, err
 	}
-	r.Owner.Copied = r.Owner.Copied || !isOriginal(dir, whole, id)
-	return err
+	return id, nil
 }
 
-// saveIdentity writes IdentityFile if it has changed.
-func saveIdentity(dir string, r *record.InstanceRecord) error {
-	id := identity{Founders: r.Founders, Owner: r.Owner, Hardware: cmp.Or(hardwareID(), storedHardware(dir))}
+// withIdentity completes the content of RecordFile with that of IdentityFile, which may be nil.
+func withIdentity(r record.InstanceRecord, id *identity, isOriginal bool) record.InstanceRecord {
+	id = cmp.Or(id, new(identity))
+	r.Founders, r.Owner = id.Founders, id.Owner
+	r.Owner.Copied = r.Owner.Copied || !isOriginal
+	if id.ClosedIn == r.Instance {
+		r.ClosedAt = id.ClosedAt
+	}
+	return r
+}
+
+// withoutIdentity returns the record without the fields that IdentityFile holds.
+func withoutIdentity(r *record.InstanceRecord) record.InstanceRecord {
+	rest := *r
+	rest.Founders, rest.Owner, rest.ClosedAt = record.FounderList{}, record.Owner{}, 0
+	return rest
+}
+
+// identityOf returns what IdentityFile must hold for a record.
+func identityOf(dir string, r *record.InstanceRecord) *identity {
+	id := &identity{Founders: r.Founders, Owner: r.Owner, Hardware: cmp.Or(hardwareID(), storedHardware(dir))}
 	if r.Closed {
 		id.ClosedAt, id.ClosedIn = r.ClosedAt, r.Instance
 	}
-	text, err := json.Marshal(id)
-	if text = append(text, '\n'); err != nil || contains(dir, IdentityFile, text) && !disk.IsCopy(filepath.Join(dir, IdentityFile)) {
-		return err
-	}
-	return disk.ReplaceOriginal(filepath.Join(dir, IdentityFile), text, Mode)
+	return id
 }
 
-// setAside keeps a copy of the stored record before a blank one replaces it, which happens if the founder joins another
-// cluster. The record may contain the only copy of a VM table.
-func setAside(dir string) error {
-	var stored wholeRecord
-	text, err := loadRecordFile(dir, WholeRecordFile, &stored, stored.Validate)
-	if err != nil {
-		return err // A record that cannot be read must not be replaced.
-	}
-	if stored.Instance == 0 {
-		return nil // The record is missing or blank, so there is nothing to keep.
-	}
-	if err := disk.ReplaceDurably(filepath.Join(dir, FormerRecordFile), text, Mode); err != nil {
-		return err
-	}
-	return disk.Remove(filepath.Join(dir, ReservedFile))
+// holdsIdentity reports whether IdentityFile is an original with this content.
+func holdsIdentity(dir string, id *identity) bool {
+	return contains(dir, IdentityFile, encodeLine(id)) && isMarked(dir, IdentityFile)
+}
+
+// writeIdentity writes IdentityFile.
+func writeIdentity(dir string, id *identity) error {
+	return disk.ReplaceOriginal(filepath.Join(dir, IdentityFile), encodeLine(id), Mode)
 }
 
 // lastFounders is the content of foundersFile, which only nodes other than founders write.

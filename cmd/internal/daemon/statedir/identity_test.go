@@ -3,7 +3,6 @@ package statedir
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -25,19 +24,10 @@ func recordWithIdentity() record.InstanceRecord {
 	return r
 }
 
-// TestIdentityIsHiddenFromOlderReleases checks the files that they read, because they reject unknown fields.
-func TestIdentityIsHiddenFromOlderReleases(t *testing.T) {
+func TestIdentitySurvivesRestart(t *testing.T) {
 	dir, want := t.TempDir(), recordWithIdentity()
 	must.Do(t, saveRecord(dir, &want))
-	for _, file := range []string{RecordFile, WholeRecordFile} {
-		if text, err := Read(dir, file); err != nil || strings.Contains(string(text), "founders") || strings.Contains(string(text), "owner") {
-			t.Errorf("%s contains %s, %v", file, text, err)
-		}
-	}
-	got, err := LoadRecord(dir)
-	if diff := cmp.Diff(want, got); err != nil || diff != "" {
-		t.Errorf("%v, record (-saved +loaded):\n%s", err, diff)
-	}
+	expectRecord(t, dir, want)
 }
 
 // TestCopyStaysACopy checks that the write at startup does not make a copied record look original.
@@ -57,7 +47,7 @@ func TestRecordOfAnotherClusterIsSetAside(t *testing.T) {
 	dir, r := t.TempDir(), recordWithIdentity()
 	r.Reserved.Instance, r.Reserved.Generation = 4, 9
 	must.Do(t, saveRecord(dir, &r))
-	want, err := Read(dir, WholeRecordFile)
+	want, err := Read(dir, RecordFile)
 	must.Do(t, err)
 	for range 2 {
 		must.Do(t, saveRecord(dir, new(record.InstanceRecord)))
@@ -93,7 +83,7 @@ func TestOnlyFoundersLoadARecord(t *testing.T) {
 			must.Do(t, saveFounders(dir, c.cluster, &r.Founders))
 		}
 		if c.damaged {
-			must.Do(t, os.WriteFile(filepath.Join(dir, WholeRecordFile), []byte("{"), Mode))
+			must.Do(t, os.WriteFile(filepath.Join(dir, RecordFile), []byte("{"), Mode))
 		}
 		cfg := &config.Config{Cluster: c.cluster, Node: c.node, Founders: []string{c.named}, StateDir: dir, Socket: filepath.Join(t.TempDir(), "s")}
 		host := protocol.HostConfig{Config: protocol.Config{Cluster: c.cluster, Self: rules.Peer{Name: c.node}, Founders: cfg.Founders}}
@@ -105,12 +95,12 @@ func TestOnlyFoundersLoadARecord(t *testing.T) {
 	}
 }
 
-// TestEpochOfShutdownAppliesOnlyToItsInstance lets an older release close the next instance.
+// TestEpochOfShutdownAppliesOnlyToItsInstance loses power between the writes of the two files.
 func TestEpochOfShutdownAppliesOnlyToItsInstance(t *testing.T) {
 	dir, r := t.TempDir(), recordWithIdentity()
 	must.Do(t, saveRecord(dir, &r))
 	r.Instance++
-	saveAsOlderRelease(t, dir, r)
+	must.Do(t, writeViewAndVotes(dir, &r))
 	if got, err := LoadRecord(dir); err != nil || got.Instance != r.Instance || got.ClosedAt != 0 {
 		t.Errorf("the next daemon finds %+v, %v", got, err)
 	}

@@ -21,6 +21,9 @@ func TestPurgeDeletesEveryFile(t *testing.T) {
 	for _, match := range regexp.MustCompile(`File += "(.+?)"`).FindAllStringSubmatch(string(source), -1) {
 		must.Do(t, os.WriteFile(filepath.Join(dir, match[1]), nil, Mode))
 	}
+	for _, file := range oldFiles {
+		must.Do(t, os.WriteFile(filepath.Join(dir, file), nil, Mode))
+	}
 	_, err = os.Stat(filepath.Join(dir, IdentityFile))
 	must.Do(t, err)
 

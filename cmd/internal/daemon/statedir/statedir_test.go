@@ -3,6 +3,7 @@ package statedir
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,7 +23,7 @@ import (
 	"rollcall/view"
 )
 
-// fullRecord returns a record that uses the fields of both formats.
+// fullRecord returns a record that uses most fields of RecordFile.
 func fullRecord(instance uint32) record.InstanceRecord {
 	a, b := record.Voter{Name: "cn001", RPC: "10.0.0.1:7746"}, record.Voter{Name: "cn002", RPC: "10.0.0.2:7746"}
 	return record.InstanceRecord{
@@ -31,72 +32,7 @@ func fullRecord(instance uint32) record.InstanceRecord {
 			{Instance: instance, Generation: 3, Proposer: "cn001", Voters: []record.Voter{a}},
 			{Instance: instance + 1, Generation: 1, Proposer: "cn002", Voters: []record.Voter{b}},
 		},
-		Tried: instance + 1, TriedGeneration: 1,
-	}
-}
-
-// oldRecord is the record type of releases 0.1 and 0.2.
-type oldRecord struct {
-	Instance uint32         `json:"instance"`
-	Epoch    uint64         `json:"epoch"`
-	Voters   []record.Voter `json:"voters"`
-	Joiners  []record.Voter `json:"joiners,omitempty"`
-	Closed   bool           `json:"closed"`
-	Votes    []struct {
-		Instance uint32         `json:"instance"`
-		Proposer string         `json:"proposer"`
-		Voters   []record.Voter `json:"voters"`
-	} `json:"votes,omitempty"`
-	Tried   uint32 `json:"tried,omitempty"`
-	Virtual []byte `json:"virtual,omitempty"`
-}
-
-// The record survives a downgrade to release 0.1 or 0.2, and the upgrade that follows.
-func TestRecordSurvivesDowngrade(t *testing.T) {
-	dir := t.TempDir()
-	want := fullRecord(4)
-	must.Do(t, saveRecord(dir, &want))
-	text, err := os.ReadFile(filepath.Join(dir, RecordFile))
-	must.Do(t, err)
-	var first oldRecord
-	if err := decodeStrict(text, &first); err != nil {
-		t.Fatalf("an older release cannot read %s: %v", text, err)
-	}
-	if first.Instance != 4 || first.Epoch != 9 || len(first.Voters) != 1 || len(first.Joiners) != 1 || first.Tried != 5 ||
-		len(first.Votes) != 1 || first.Votes[0].Instance != 5 {
-		t.Errorf("an older release reads %+v", first)
-	}
-
-	write := func(text string) record.InstanceRecord {
-		must.Do(t, os.WriteFile(filepath.Join(dir, RecordFile), []byte(text), 0o600))
-		r, err := LoadRecord(dir)
-		must.Do(t, err)
-		return r
-	}
-	later := write(`{"instance":4,"epoch":12,"voters":[{"name":"cn003","rpc":"a:1"}],"closed":true}`)
-	if later.Epoch != 12 || !later.Closed || later.Voters[0].Name != "cn003" || len(later.Anchor) != 0 || len(later.Votes) != 2 {
-		t.Errorf("after an older release updated the record: %+v", later)
-	}
-	r := write(`{"instance":5,"epoch":1,"voters":[{"name":"cn003","rpc":"a:1"}],"closed":false}`)
-	if r.Instance != 5 || r.Generation > 1 || len(r.Votes) != 0 {
-		t.Errorf("after an older release bootstrapped the next instance: %+v", r)
-	}
-}
-
-// If the power fails between the writes of the two files, the outdated file is ignored.
-func TestRecordHalfSaved(t *testing.T) {
-	dir := t.TempDir()
-	path := filepath.Join(dir, RecordFile)
-	closed, want := fullRecord(4), fullRecord(4)
-	closed.Closed = true
-	must.Do(t, saveRecord(dir, &closed))
-	before, err := os.ReadFile(path)
-	must.Do(t, err)
-	must.Do(t, saveRecord(dir, &want))
-	must.Do(t, os.WriteFile(path, before, 0o600))
-	got, err := LoadRecord(dir)
-	if diff := cmp.Diff(want, got); err != nil || diff != "" {
-		t.Errorf("%v, record (-saved +loaded):\n%s", err, diff)
+		Tried: instance + 1, TriedGeneration: 1, Reserved: record.Lifetime{Instance: instance, Generation: 5},
 	}
 }
 
@@ -115,22 +51,23 @@ func TestRecordSurvivesRestart(t *testing.T) {
 		}
 	}
 	files, err := os.ReadDir(dir)
-	if err != nil || len(files) != 3 {
+	if err != nil || len(files) != 2 {
 		t.Errorf("left behind %v, %v", files, err)
 	}
 }
 
 func TestDamagedRecordIsAnError(t *testing.T) {
-	for _, file := range []string{RecordFile, WholeRecordFile, IdentityFile} {
+	for _, file := range []string{RecordFile, IdentityFile, firstFile, reservedFile} {
 		testDamagedRecord(t, t.TempDir(), file)
 	}
 }
 
 func testDamagedRecord(t *testing.T, dir, file string) {
-	for _, text := range []string{"", "{", `{"instance":-1}`, `{"wizard":1}`, "{} {}", strings.Repeat(" ", SizeMax+1)} {
+	for _, text := range []string{"", "{", `{"instance":-1}`, `{"wizard":1}`, `{"format":2,"wizard":1}`, "{} {}", strings.Repeat(" ", SizeMax+1)} {
 		must.Do(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
 		_, err := LoadRecord(dir)
-		if err == nil || !strings.Contains(err.Error(), filepath.Join(dir, file)) || !strings.Contains(err.Error(), "remove "+WholeRecordFile) {
+		_, remedy, _ := strings.Cut(fmt.Sprint(err), "remove "+RecordFile)
+		if !strings.Contains(fmt.Sprint(err), filepath.Join(dir, file)) || !strings.Contains(RecordFile+remedy, file) || remedy == "" {
 			t.Errorf("%.20q: got %v, want an error that names the remedy", text, err)
 		}
 	}
@@ -276,27 +213,6 @@ func TestAbandonedFilesAreRemoved(t *testing.T) {
 	for name, want := range stays {
 		if _, err := os.Stat(filepath.Join(dir, name)); (err == nil) != want {
 			t.Errorf("%s exists: %v", name, err == nil)
-		}
-	}
-}
-
-// TestReservedGenerationsSurviveInTheirOwnFile checks that the field Reserved is stored, but not in the files that
-// older releases read.
-func TestReservedGenerationsSurviveInTheirOwnFile(t *testing.T) {
-	dir := t.TempDir()
-	reserving := record.InstanceRecord{Instance: 1, Generation: 1}
-	reserving.Reserved.Instance, reserving.Reserved.Generation = 1, 3
-	for _, r := range []record.InstanceRecord{reserving, {Instance: 1, Generation: 4}, {Instance: 2, Generation: 1}} {
-		if err := saveRecord(dir, &r); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := LoadRecord(dir); err != nil || got.Reserved != r.Reserved {
-			t.Errorf("saved %+v, and loaded %+v: %v", r, got, err)
-		}
-		for _, file := range []string{RecordFile, WholeRecordFile} {
-			if text, err := Read(dir, file); err != nil || strings.Contains(string(text), "reserved") {
-				t.Errorf("%s contains %s: %v", file, text, err)
-			}
 		}
 	}
 }
