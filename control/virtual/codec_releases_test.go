@@ -44,7 +44,7 @@ func TestPackedTableOfReleaseOpensWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, err := Parse(encoded)
-	if err != nil || !IsPacked(encoded) {
+	if err != nil || encoded[0] != formatPacked {
 		t.Fatalf("the table has format %d: %v", encoded[0], err)
 	}
 	if want := tableWithEveryField(t, 132_000); !reflect.DeepEqual(want, got) { // cmp.Diff takes seconds for this size.

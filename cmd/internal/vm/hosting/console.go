@@ -49,7 +49,7 @@ func (s *Hosting) failedConsole(ctx context.Context, machine, host string) (io.R
 func (s *Hosting) ConsoleHere(ctx context.Context, machine string) (io.ReadWriteCloser, error) {
 	console, err := publish.NewClient(s.Config.ConsoleSocket()).Console(ctx, machine)
 	if errors.Is(err, publish.ErrUnreachable) {
-		return nil, fmt.Errorf("rollcall-vmd is not running on %s, or is too old to serve consoles", s.Config.Node)
+		return nil, fmt.Errorf("rollcall-vmd is not running on %s", s.Config.Node)
 	}
 	return console, err
 }

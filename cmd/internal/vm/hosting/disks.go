@@ -253,8 +253,6 @@ func (s *Hosting) checkRestore(ctx context.Context, r *publish.DiskRequest) (nam
 		return "", fmt.Errorf("its image %s is missing on %s: put the image back first", d.MissingImage, r.Host)
 	case d.Shared && new(t.RecordOf(c, m).Disk).IsLocal():
 		return "", fmt.Errorf("it is on shared storage, but %s has a local disk: restore it to a new VM with --to", name)
-	case r.To != "" && d.Reason == "":
-		return "", fmt.Errorf("rollcall-vmd on %s is too old to restore a disk to another VM: upgrade it", r.Host)
 	case r.To != "":
 		r.ToID = m.ID
 	}

@@ -37,7 +37,8 @@ func TestExistingDiskIsKept(t *testing.T) {
 		text := make([]byte, 512*min(1, len(step.had)))
 		copy(text, step.had)
 		must.Do(t, os.WriteFile(step.path, text, 0o600))
-		if _, err := prepareBootFiles(t.Context(), vmDir, "/", &assignment{cluster: c, spec: &c.Machines[0], images: "/"}, &siteNetwork{}, nil); err != nil {
+		a := &assignment{cluster: c, spec: &c.Machines[0], images: "/"}
+		if _, err := prepareBootFiles(t.Context(), vmDir, "/", a, &siteNetwork{}, nil); err != nil {
 			t.Fatal(err)
 		}
 		if has, err := os.ReadFile(disk); err != nil || len(has) == 0 || (string(has) == string(text)) != step.stays {

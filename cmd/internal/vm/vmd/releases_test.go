@@ -13,8 +13,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestVMsOfReleasesOpenWhole lets a host adopt the directory of a stopped VM, as each release has left it. The disk must
-// stay unchanged, and must end up with the label that it had, or with a first one.
+// TestVMsOfReleasesOpenWhole lets a host adopt the directory of a stopped VM, as each release has left it. The disk
+// must stay unchanged, and must end up with the label that it had, or with a first one.
 func TestVMsOfReleasesOpenWhole(t *testing.T) {
 	for _, release := range stored.Releases(t)[1:] { // Release 0.1 has no VMs.
 		t.Run(release, func(t *testing.T) {
