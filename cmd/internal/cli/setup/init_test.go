@@ -79,7 +79,7 @@ func (h *fakeHead) runInit(t *testing.T, args ...string) clitest.Result {
 	lines := slices.DeleteFunc(slices.Collect(strings.Lines(errs.String())), func(line string) bool {
 		return strings.Contains(line, config.StateDirRemedy) // This note depends on the computer that runs the test.
 	})
-	return clitest.Result{code, out.String(), strings.ReplaceAll(strings.Join(lines, ""), h.dir, "DIR")}
+	return clitest.Result{Code: code, Stdout: out.String(), Stderr: strings.ReplaceAll(strings.Join(lines, ""), h.dir, "DIR")}
 }
 
 // files returns the contents of the files in the directory, by name.
@@ -103,10 +103,10 @@ func (h *fakeHead) settings() string {
 func TestInitWritesTheExampleOfTheManual(t *testing.T) {
 	h := newFakeHead(t)
 	got := h.runInit(t, "--cluster", "tofu", "cn[001-003]")
-	want := clitest.Result{command.ExitOK, `ID  NAME     TRANSPORT  NNODES  NODELIST
+	want := clitest.Result{Code: command.ExitOK, Stdout: `ID  NAME     TRANSPORT  NNODES  NODELIST
 0   service  udp        1       head1
 1   -        udp        3       cn[001-003]
-`, `heartbeats will use the subnet 10.1.0.0/16, because the nodes' names resolve to it
+`, Stderr: `heartbeats will use the subnet 10.1.0.0/16, because the nodes' names resolve to it
 wrote DIR/cluster.key; keep it secret
 wrote DIR/rollcall.toml
 DIR/rollcall.toml: good: cluster tofu, 4 nodes in 2 groups, founders head1

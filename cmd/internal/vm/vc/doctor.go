@@ -80,9 +80,9 @@ func checkBridge(name string) (none doctor.Result) {
 		return doctor.Note("machines", "bridge "+name+" is down", "run: ip link set "+name+" up")
 	}
 	if delay := learningTime(name); delay > 0 {
-		return doctor.Result{"machines", doctor.VerdictNote,
+		return doctor.Note("machines",
 			fmt.Sprintf("bridge %s runs the spanning tree protocol, so a VM has no network for %v after it starts", name, delay),
-			"if you do not need that protocol, run: ip link set " + name + " type bridge stp_state 0"}
+			"if you do not need that protocol, run: ip link set "+name+" type bridge stp_state 0")
 	}
 	return none
 }
@@ -133,7 +133,7 @@ func judgeLabel(dir, label string) (none doctor.Result) {
 	if strings.Contains(label, ":"+writable+":") {
 		return none
 	}
-	return doctor.Result{"machines", doctor.VerdictNote,
+	return doctor.Note("machines",
 		fmt.Sprintf("SELinux denies libvirt's VMs access to %s, which has the label %q", dir, strings.TrimRight(label, "\x00")),
-		fmt.Sprintf("run: semanage fcontext -a -t %s '%s(/.*)?' && restorecon -R %s", writable, dir, dir)}
+		fmt.Sprintf("run: semanage fcontext -a -t %s '%s(/.*)?' && restorecon -R %s", writable, dir, dir))
 }
