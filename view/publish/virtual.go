@@ -205,8 +205,7 @@ type HostedDocument struct {
 	// Stay is the fencing token under which the host runs the VMs. They are cut off from the network when it becomes
 	// invalid.
 	Stay *Right `json:"stay,omitempty"`
-	// Right equals Stay, but is set only if the cluster has other VM hosts. It exists for the rollcall-vmd of release
-	// 0.2, which does not read Stay.
+	// Right equals Stay, but is set only if the cluster has other VM hosts.
 	Right    *Right          `json:"right,omitempty"`
 	Clusters []HostedCluster `json:"clusters"`
 	// Keep lists the IDs of VMs that this host does not run, but whose disks it must keep.
@@ -223,8 +222,7 @@ type HostedDocument struct {
 	Coming []HostedCluster `json:"coming,omitempty"`
 	// Ways maps the name of each destination host of an outgoing migration to the address of its rollcall-vmd.
 	Ways map[string]string `json:"ways,omitempty"`
-	// Destinations is like Ways, but lists the addresses on all rails. Ways has only the first, for the rollcall-vmd of
-	// release 0.3.
+	// Destinations is like Ways, but lists the addresses on all rails. Ways has only the first.
 	Destinations map[string][]string `json:"destinations,omitempty"`
 	// Listen lists the addresses at which this host must accept live migrations. It is set if Valid is true.
 	Listen []string `json:"listen,omitempty"`

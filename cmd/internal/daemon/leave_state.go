@@ -31,12 +31,11 @@ type leaveState struct {
 // leftDocument is the content of statedir.LeftFile.
 type leftDocument struct {
 	Since time.Time `json:"since"`
-	Node  string    `json:"node,omitempty"` // the node that left; release 0.3 neither writes nor reads it
+	Node  string    `json:"node,omitempty"` // the node that left; release 0.3 does not write it
 }
 
 // load reads the state from disk. An invalid or unreadable file also keeps the node out, because only its existence
-// matters. A file that names another node came from a disk image or a copy of state_dir. It is deleted, so that it
-// cannot keep this node out after a downgrade either.
+// matters. A file that names another node came from a disk image or a copy of state_dir. It is deleted.
 func (s *leaveState) load() {
 	if _, err := os.Lstat(filepath.Join(s.dir, statedir.LeftFile)); err != nil {
 		return
