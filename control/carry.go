@@ -14,14 +14,14 @@ type Driver interface {
 
 	// Hold gives the data plane the rosters of one place.
 	Hold(protocol.PlaceRosters) error
-	// Command applies an operation to a register and its tally.
-	Command(rules.Command) error
+	// Operate applies an operation to a register and its tally.
+	Operate(rules.Operation) error
 	// Send sends frames through the data plane.
 	Send([]rules.Outgoing) error
 	// Message sends a message to another daemon.
 	Message(protocol.Envelope) error
-	// Knock starts TCP probes. The driver reports their results in HostInput.Answered.
-	Knock(addresses []string) error
+	// SendTCPProbes starts TCP probes. The driver reports their results in HostInput.Answered.
+	SendTCPProbes(addresses []string) error
 
 	// Publish makes the rest of the output, such as views and events, visible to programs and operators.
 	Publish(*protocol.HostOutput) error
@@ -43,7 +43,7 @@ func Carry(out *protocol.HostOutput, by Driver) error {
 	if err := drainEach(&out.Rosters, by.Hold); err != nil {
 		return err
 	}
-	if err := drainEach(&out.Commands, by.Command); err != nil {
+	if err := drainEach(&out.Operations, by.Operate); err != nil {
 		return err
 	}
 	if err := drainAll(&out.Frames, by.Send); err != nil {
@@ -52,7 +52,7 @@ func Carry(out *protocol.HostOutput, by Driver) error {
 	if err := drainEach(&out.Messages, by.Message); err != nil {
 		return err
 	}
-	if err := drainAll(&out.Knocks, by.Knock); err != nil {
+	if err := drainAll(&out.TCPProbes, by.SendTCPProbes); err != nil {
 		return err
 	}
 	return by.Publish(out)

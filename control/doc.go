@@ -70,14 +70,9 @@
 //
 // # Names
 //
-// Some exported names differ from the manual's terms, because programs or stored files depend on them:
-//
-//   - Agent means the daemon. Beat and Echo mean a heartbeat and its reply. Knock means a TCP probe.
-//   - Order means an operator's command, and Command means an operation on a register and its tally.
-//   - Roster.Seats lists all entries of a roster. Elsewhere, a seat is a voting slot above level 0.
-//   - In the data plane's maps, Fallen is the set of failed members, and Kin is the set of the leader's own slots.
-//   - Seq is the number of a group's view. At the top level, it is the cluster's epoch.
-//   - A Place identifies one of a host's registers, by its level and by whether it belongs to a seat.
+// The names follow the manual, except for those that are sent, stored or shown by bpftool. There, and in the C code,
+// "agent" means the daemon, "beat" a heartbeat, "echo" its reply, and "command" an operation on a register. A struct
+// tag gives the stored name of each Go field.
 //
 // # The driver's contract
 //
@@ -90,10 +85,10 @@
 //   - Commands must be applied before frames are sent. If a command requests an immediate heartbeat, that heartbeat
 //     must leave before any later effect.
 //   - A frame that is also addressed to this host must go through [Deliver] before it is sent to other hosts.
-//   - The driver must write a timestamp to its registers with each step, and must not sleep for longer than [Nap]. The
-//     write may follow the step's other effects. It includes the maximum sleep (see [DaemonHealth]), so that the leader
-//     does not mistake a sleeping daemon for an unresponsive one.
-//   - The driver must send TCP probes to the addresses in HostOutput.Knocks, and report the hosts that answered in
+//   - The driver must write a timestamp to its registers with each step, and must not sleep for longer than [MaxSleep].
+//     The write may follow the step's other effects. It includes the maximum sleep (see [DaemonHealth]), so that the
+//     leader does not mistake a sleeping daemon for an unresponsive one.
+//   - The driver must send TCP probes to the addresses in HostOutput.TCPProbes, and report the hosts that answered in
 //     HostInput.Answered.
 //
 // The driver owns the slices in the output, and a Node keeps no pointer to its input. The data plane sends regular

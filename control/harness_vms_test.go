@@ -13,9 +13,9 @@ import (
 
 // hostVMs holds a host's VM commands that are pending, and what the transcript last showed about its VMs.
 type hostVMs struct {
-	orders  []protocol.VirtualOrder
-	given   uint64
-	summary string
+	commands []protocol.VirtualCommand
+	given    uint64
+	summary  string
 }
 
 // offers returns the capacity that each host offers to VMs.
@@ -30,9 +30,9 @@ func (s *harness) offers() (hosts []virtual.Host) {
 func (h *host) submitVMCommand(d *datadriven.TestData) {
 	var name string
 	d.ScanArgs(h.s.t, "name", &name)
-	o := &virtual.Order{Kind: virtual.OrderDelete, Names: name}
+	o := &virtual.Command{Kind: virtual.CommandDelete, Names: name}
 	if d.Cmd == "create" {
-		o = &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
+		o = &virtual.Command{Kind: virtual.CommandCreate, Spec: &virtual.Spec{
 			Name: name, Count: number(h.s.t, d, "count", 1), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30,
 		}}
 	}
@@ -42,25 +42,25 @@ func (h *host) submitVMCommand(d *datadriven.TestData) {
 	h.queueVMCommand(o)
 }
 
-func (h *host) queueVMCommand(o *virtual.Order) {
+func (h *host) queueVMCommand(o *virtual.Command) {
 	h.vms.given++
-	h.vms.orders = append(h.vms.orders, protocol.VirtualOrder{ID: h.vms.given, Order: o})
+	h.vms.commands = append(h.vms.commands, protocol.VirtualCommand{ID: h.vms.given, Command: o})
 	h.poke()
 }
 
-func describeVMCommand(o *virtual.Order) string {
+func describeVMCommand(o *virtual.Command) string {
 	if o.Spec != nil {
 		return fmt.Sprintf("%s with %d VMs", o.Spec.Name, o.Spec.Count)
 	}
 	return o.Names
 }
 
-func (h *host) takeOrder() *protocol.VirtualOrder {
-	l := h.vms.orders
+func (h *host) takeCommand() *protocol.VirtualCommand {
+	l := h.vms.commands
 	if len(l) == 0 {
 		return nil
 	}
-	h.vms.orders = l[1:]
+	h.vms.commands = l[1:]
 	return &l[0]
 }
 
@@ -96,8 +96,8 @@ func (h *host) logVMs(out *protocol.HostOutput) {
 		h.logf("%s", what)
 	}
 	if len(moved) > 0 {
-		h.queueVMCommand(&virtual.Order{
-			Kind: virtual.OrderRun, Names: strings.Join(moved, ","), Host: h.name, Version: out.Virtual.Home(h.name).Incarnation,
+		h.queueVMCommand(&virtual.Command{
+			Kind: virtual.CommandRun, Names: strings.Join(moved, ","), Host: h.name, Version: out.Virtual.Home(h.name).Incarnation,
 		})
 	}
 }

@@ -73,7 +73,7 @@ func (h *Host) ElectionProbes() []rules.Outgoing { return h.host.ElectionProbes(
 // case if the configuration names it as one, or if its own record still does.
 func Recall(c *protocol.Config) (r record.InstanceRecord, isFounder bool) { return member.Recall(c) }
 
-// GroupChanges is the default implementation of Contents.Changes.
+// GroupChanges is the default implementation of GroupStateCodec.Changes.
 func GroupChanges(from, to *view.Group) protocol.Changes { return groupstate.GroupChanges(from, to) }
 
 // RunsIn is the default implementation of Tables.Runs.

@@ -132,7 +132,7 @@ func TestFlappingNodeIsQuarantined(t *testing.T) {
 		"the leadership moves": {7, func(s *harness) {
 			s.leader().stopped = true // Its kernel gives the leadership up when the daemon's grace ends.
 			old := s.leader()
-			s.wait(s.agentGrace() + 5*time.Second)
+			s.wait(s.daemonGrace() + 5*time.Second)
 			if s.leader() == old {
 				s.t.Fatal("the leadership did not move")
 			}

@@ -28,9 +28,9 @@ type line struct {
 
 // logged is what the transcript has already shown about a host. It is used to suppress repetitions.
 type logged struct {
-	beat      [3]uint64 // beat is the ballot, seq and committed seq of the last heartbeat shown.
+	heartbeat [3]uint64 // heartbeat is the ballot, seq and committed seq of the last heartbeat shown.
 	prepared  rules.Ballot
-	silence   rules.Time // silence is the register's BeatAt when probes were last shown.
+	silence   rules.Time // silence is the register's HeartbeatAt when probes were last shown.
 	probes    rules.Time // probes is the time at which those probes were sent.
 	probation uint64     // probation is the newest roster when a leader's probes were last shown.
 	votes     *line
@@ -93,20 +93,20 @@ func (h *host) slots(b rules.Bitmap) (names []string) {
 func (h *host) logRequest(o *rules.Outgoing) {
 	f, a := &o.Frame, &o.Frame.Ask
 	switch f.Kind {
-	case rules.KindBeat:
+	case rules.KindHeartbeat:
 		if f.Flags&rules.FlagAway != 0 {
 			h.logf("round %d of ballot %v gives up leadership; reports %s as silent", f.Round, f.Ballot, h.members(a.Stale))
 		}
-		beat := [3]uint64{uint64(f.Ballot), a.Seq, a.Committed}
-		if beat == h.logged.beat {
+		heartbeat := [3]uint64{uint64(f.Ballot), a.Seq, a.Committed}
+		if heartbeat == h.logged.heartbeat {
 			return
 		}
-		last := h.logged.beat
-		h.logged.beat = beat
+		last := h.logged.heartbeat
+		h.logged.heartbeat = heartbeat
 		switch {
 		case a.Committed < a.Seq:
 			h.logf("round %d of ballot %v proposes view %d %s to replace %s", f.Round, f.Ballot, a.Seq, h.members(a.New), h.members(a.Old))
-		case last[0] == beat[0] && last[1] == beat[1]:
+		case last[0] == heartbeat[0] && last[1] == heartbeat[1]:
 			h.logf("round %d of ballot %v announces that view %d is decided", f.Round, f.Ballot, a.Seq)
 		default:
 			h.logf("round %d of ballot %v continues with view %d %s", f.Round, f.Ballot, a.Seq, h.members(a.New))
@@ -121,13 +121,13 @@ func (h *host) logRequest(o *rules.Outgoing) {
 			h.logf("starts an election under ballot %v%s; asks %s", f.Ballot, why, h.members(o.To))
 		}
 	case rules.KindProbe:
-		switch beats := h.tally.Beating != 0; {
-		case beats && h.logged.probation != h.reg.Rosters[0]:
+		switch heartbeats := h.tally.Heartbeating != 0; {
+		case heartbeats && h.logged.probation != h.reg.Rosters[0]:
 			h.logged.probation, h.logged.probes = h.reg.Rosters[0], h.Clock()
 			h.logf("probes the joining nodes %s", h.members(o.To))
-		case !beats && h.logged.silence != h.reg.BeatAt:
-			h.logged.silence, h.logged.probes = h.reg.BeatAt, h.Clock()
-			h.logf("received no heartbeat for %.2f intervals; probes %s", h.intervals(h.reg.BeatAt), h.members(o.To))
+		case !heartbeats && h.logged.silence != h.reg.HeartbeatAt:
+			h.logged.silence, h.logged.probes = h.reg.HeartbeatAt, h.Clock()
+			h.logf("received no heartbeat for %.2f intervals; probes %s", h.intervals(h.reg.HeartbeatAt), h.members(o.To))
 		}
 	case rules.KindHandOver:
 		h.logf("asks %s to take over from ballot %v", strings.Join(h.slots(o.To), " "), f.Ballot)
@@ -146,7 +146,7 @@ func (h *host) logServed(f *rules.Frame, before *rules.Register, o rules.Outcome
 		h.logf("promised %v; had accepted %v/%d, knows that view %d is decided",
 			f.Ballot, h.reg.Accepted.Ballot, h.reg.Accepted.Seq, h.reg.Committed.Seq)
 	case f.Kind == rules.KindPrepare && o.Reason == rules.ReasonRefused:
-		h.logOnce("refused %v because the last heartbeat is only %.2f intervals old", f.Ballot, h.intervals(h.reg.BeatAt))
+		h.logOnce("refused %v because the last heartbeat is only %.2f intervals old", f.Ballot, h.intervals(h.reg.HeartbeatAt))
 	case o.Reason == rules.ReasonOldBallot && o.Reply:
 		h.logOnce("rejected ballot %v because it has promised %v", f.Ballot, h.reg.Promised)
 	case before.Key != h.reg.Key:
@@ -160,9 +160,9 @@ func (h *host) logServed(f *rules.Frame, before *rules.Register, o rules.Outcome
 func (h *host) logCounted(f *rules.Frame, o rules.Outcome) {
 	t := h.tally
 	switch o.Reason {
-	case rules.ReasonEchoTaken:
+	case rules.ReasonReplyTaken:
 		a := &f.Reply.Accepted
-		if a.Ballot != t.Ballot || a.Seq != t.Seq || h.logged.beat[2] >= a.Seq {
+		if a.Ballot != t.Ballot || a.Seq != t.Seq || h.logged.heartbeat[2] >= a.Seq {
 			return
 		}
 		whether := "no quorum yet"
@@ -244,8 +244,8 @@ func (h *host) logMessage(l *protocol.Envelope) {
 	case protocol.MessageVote:
 		h.message(to, fmt.Sprintf("votes for instance %d of TO", m.Instance))
 	case protocol.MessageVirtual:
-		h.message(to, fmt.Sprintf("forwards to TO the command to %s %s", m.Order.Kind, describeVMCommand(m.Order)))
-	case protocol.MessageOrdered:
+		h.message(to, fmt.Sprintf("forwards to TO the command to %s %s", m.Command.Kind, describeVMCommand(m.Command)))
+	case protocol.MessageCommandResult:
 		h.message(to, "confirms the command to TO"+m.Answer.Why)
 	case protocol.MessageShutdown:
 		h.message(to, fmt.Sprintf("notifies TO that instance %d is shut down", m.Instance))
@@ -275,8 +275,8 @@ func (h *host) message(to, what string) {
 // formatRoster formats a roster. It shows each incarnation as its ordinal on its host.
 func formatRoster(r *rules.Roster) string {
 	var s []string
-	for i := range r.Seats {
-		s = append(s, fmt.Sprintf("%d:%s#%d", r.Seats[i].Slot, r.Seats[i].Name, uint32(r.Seats[i].Incarnation)%100))
+	for i := range r.Entries {
+		s = append(s, fmt.Sprintf("%d:%s#%d", r.Entries[i].Slot, r.Entries[i].Name, uint32(r.Entries[i].Incarnation)%100))
 	}
 	return "{" + strings.Join(s, " ") + "}"
 }
@@ -297,7 +297,7 @@ func (h *host) logEvents(events []protocol.Event) {
 			h.logf("removed: %s", e.Why)
 		case protocol.EventLost:
 			h.logf("lost: %s", e.Why)
-		case protocol.EventFounded:
+		case protocol.EventBootstrapped:
 			h.logf("bootstraps instance %d with %s under ballot %v", e.Instance, strings.Join(e.Joined, " "), e.Ballot)
 		case protocol.EventLeft:
 			h.logf("left")

@@ -13,8 +13,8 @@ import (
 	"rollcall/control/rules"
 )
 
-var operatorCommands = map[string]protocol.Order{
-	"leave": protocol.OrderLeave, "join": protocol.OrderJoin, "shutdown": protocol.OrderShutdown,
+var operatorCommands = map[string]protocol.Command{
+	"leave": protocol.CommandLeave, "join": protocol.CommandJoin, "shutdown": protocol.CommandShutdown,
 }
 
 // TestTranscripts runs the scenarios in testdata and compares the protocol's reaction with the recorded transcript.
@@ -133,7 +133,7 @@ func (s *harness) formGroup(hosts []*host) string {
 	s.awaitAgreement(hosts)
 	s.run(s.Now+10*interval, nil)
 	leader := hosts[0]
-	s.run(s.Now+2*interval, func() bool { return leader.reg.BeatAt == leader.Clock() })
+	s.run(s.Now+2*interval, func() bool { return leader.reg.HeartbeatAt == leader.Clock() })
 	s.zero = s.Now
 	s.run(s.Now+interval/2, nil)
 	s.transcript()
@@ -183,7 +183,7 @@ func (s *harness) proposal(d *datadriven.TestData) {
 // readKeys simulates loading a key file with the given key numbers, of which the last is the newest.
 func (h *host) readKeys(d *datadriven.TestData) {
 	ids := rules.KeyIDs{0x10, 0x21}
-	h.keys = rules.Command{Kind: rules.CommandKeys}
+	h.keys = rules.Operation{Kind: rules.OperationKeys}
 	for i, a := range d.CmdArgs[len(d.CmdArgs)-1].Vals {
 		number := uint8(a[0] - '0')
 		h.keys.Keys[number], h.keys.Newest = ids[number], number
@@ -227,12 +227,12 @@ func (s *harness) command(d *datadriven.TestData, h *host) {
 	case "keys":
 		h.readKeys(d)
 	case "readmit":
-		h.order, h.readmit = protocol.OrderReadmit, d.CmdArgs[len(d.CmdArgs)-1].Vals[0]
+		h.command, h.readmit = protocol.CommandReadmit, d.CmdArgs[len(d.CmdArgs)-1].Vals[0]
 		h.poke()
 	case "create", "end":
 		h.submitVMCommand(d)
 	case "leave", "join", "shutdown":
-		h.order = operatorCommands[d.Cmd]
+		h.command = operatorCommands[d.Cmd]
 		h.poke()
 	default:
 		s.t.Fatalf("%s: unknown command %q", d.Pos, d.Cmd)

@@ -124,13 +124,13 @@ func newRailSite(t *testing.T, setup railSetup, isLate func(host, rail int) bool
 			peer.Incarnation = r.Incarnation
 			return rules.Entry{Slot: slotOf(host, place), Peer: peer}
 		}
-		s.rosters[0].Seats = append(s.rosters[0].Seats, entry(0))
-		s.rosters[1].Seats, seats = append(s.rosters[1].Seats, entry(planetest.LeaderPlace)), append(seats, entry(planetest.SeatPlace))
+		s.rosters[0].Entries = append(s.rosters[0].Entries, entry(0))
+		s.rosters[1].Entries, seats = append(s.rosters[1].Entries, entry(planetest.LeaderPlace)), append(seats, entry(planetest.SeatPlace))
 	}
-	s.rosters[1].Seats = append(s.rosters[1].Seats, seats...)
+	s.rosters[1].Entries = append(s.rosters[1].Entries, seats...)
 	for host, p := range s.planes {
 		for _, place := range []rules.Place{0, planetest.LeaderPlace, planetest.SeatPlace} {
-			planetest.Join(t, p, rules.Command{
+			planetest.Join(t, p, rules.Operation{
 				Level: place.Level(), Seat: place.Seat(), Cluster: wire.ClusterID(planetest.TestCluster), Instance: 1, Slot: slotOf(host, place),
 			}, &s.rosters[place.Level()])
 		}
@@ -209,7 +209,7 @@ var siteLeaders = [2]struct {
 }{{leaderHost, 0}, {rootHost, planetest.SeatPlace}}
 
 func (s *railSite) slots(level int) (all rules.Bitmap) {
-	for _, entry := range s.rosters[level].Seats {
+	for _, entry := range s.rosters[level].Entries {
 		all.Set(entry.Slot)
 	}
 	return all
@@ -220,10 +220,10 @@ func (s *railSite) lead() {
 	for level, leader := range siteLeaders {
 		p, all := s.planes[leader.host], s.slots(level)
 		p.Stamp(0)
-		must.Do(s, p.Apply(rules.Command{
-			Kind: rules.CommandBeat, Level: uint8(level), Seat: leader.place.Seat(), Ballot: rules.NewBallot(0, 1, slotOf(leader.host, leader.place)),
+		must.Do(s, p.Apply(rules.Operation{
+			Kind: rules.OperationHeartbeat, Level: uint8(level), Seat: leader.place.Seat(), Ballot: rules.NewBallot(0, 1, slotOf(leader.host, leader.place)),
 			Seq: 1, New: all, Old: all, WindowNS: uint64(planetest.Patience),
-			Beats: rules.Beats{
+			Heartbeats: rules.Heartbeats{
 				Committed: 1, Digest: 77, Roster: s.rosters[level].Version(), GraceNS: 1 << 62, StaleMS: 1 << 31,
 				IntervalUS: uint32(siteInterval.Microseconds()), LeaseUS: 1e6, Rounds: endlessRounds,
 			},
@@ -237,17 +237,17 @@ func (s *railSite) awaitReplies(isAbsent func(host, rail int) bool) {
 	s.Helper()
 	for level, leader := range siteLeaders {
 		var since uint64 // A reply counts only for a later round.
-		var threadBeats uint64
+		var threadHeartbeats uint64
 		for end := time.Now().Add(planetest.Patience); ; {
 			for _, p := range s.planes {
 				p.Stamp(0)
 				_, err := p.Wait(plane.Now().Add(time.Millisecond))
 				must.Do(s, err)
 			}
-			tally, sent := new(rules.Tally), s.threadBeats(leader.host)
+			tally, sent := new(rules.Tally), s.threadHeartbeats(leader.host)
 			s.planes[leader.host].Snapshot(leader.place, new(rules.Register), tally, s.slots(level))
-			if since == 0 || s.attach != plane.AttachSocket && sent != threadBeats {
-				since, threadBeats = tally.Round+1, sent
+			if since == 0 || s.attach != plane.AttachSocket && sent != threadHeartbeats {
+				since, threadHeartbeats = tally.Round+1, sent
 			}
 			silent := s.silentRails(level, tally, since, isAbsent)
 			if silent == nil {
@@ -260,7 +260,7 @@ func (s *railSite) awaitReplies(isAbsent func(host, rail int) bool) {
 	}
 }
 
-func (s *railSite) threadBeats(host int) (n uint64) {
+func (s *railSite) threadHeartbeats(host int) (n uint64) {
 	for _, level := range s.planes[host].Describe().Pacing.Levels {
 		n += level.Thread
 	}

@@ -58,7 +58,7 @@ func (g *switchingGroup) reopen(t *testing.T, attach string) bool {
 	g.Planes[1] = g.open(t)
 	after := g.Register(1)
 	return after.Incarnation == before.Incarnation && after.Promised == before.Promised && after.Accepted == before.Accepted &&
-		after.Committed == before.Committed && after.BeatRound == before.BeatRound && g.Planes[1].Describe().Adopted
+		after.Committed == before.Committed && after.HeartbeatRound == before.HeartbeatRound && g.Planes[1].Describe().Adopted
 }
 
 func TestRegistersMoveBetweenPlanes(t *testing.T) {
@@ -71,8 +71,8 @@ func TestRegistersMoveBetweenPlanes(t *testing.T) {
 		if inKernel := attach != plane.AttachSocket; isPinned(g.opt) != inKernel || errors.Is(err, fs.ErrNotExist) != inKernel {
 			t.Errorf("attach %s: want one copy of the registers; pinned: %v, file: %v", attach, isPinned(g.opt), err)
 		}
-		g.Beat(rules.Ask{Seq: 1, Digest: 0xd1, Committed: 1, Epoch: 1})
-		g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == g.Round })
+		g.Heartbeat(rules.Ask{Seq: 1, Digest: 0xd1, Committed: 1, Epoch: 1})
+		g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.HeartbeatRound == g.Round })
 		g.ServeUntil(0, "the reply", func(_ *rules.Register, t *rules.Tally) bool { return t.Members[1].Round == g.Round })
 	}
 }

@@ -94,7 +94,7 @@ func TestKernelThatCannotLeadFallsBack(t *testing.T) {
 	opt.Attach, opt.Claimed, opt.Registers = plane.AttachAuto, true, filepath.Join(t.TempDir(), "registers")
 	var before, after rules.Register
 	first := mustOpenKernel(t, opt)
-	must.Do(t, first.Apply(rules.Command{Kind: rules.CommandJoin, Cluster: opt.ClusterID, Instance: 1}))
+	must.Do(t, first.Apply(rules.Operation{Kind: rules.OperationJoin, Cluster: opt.ClusterID, Instance: 1}))
 	first.Snapshot(0, &before, nil, rules.Bitmap{})
 	must.Do(t, first.Close())
 

@@ -104,10 +104,10 @@ func setLink(t *testing.T, host *planetest.Namespace, name string, set func(netl
 func awaitRepliesOnRails(g *planetest.Group, member int, rails ...bool) {
 	g.T.Helper()
 	for end := plane.Now().Add(planetest.Patience); ; {
-		g.Beat(rules.Ask{Seq: 1})
+		g.Heartbeat(rules.Ask{Seq: 1})
 		round := g.Round
 		for i := range g.Planes[1:] {
-			g.ServeUntil(i+1, "a beat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == round })
+			g.ServeUntil(i+1, "a beat", func(r *rules.Register, _ *rules.Tally) bool { return r.HeartbeatRound == round })
 		}
 		g.ServeUntil(0, "a reply from every member", func(_ *rules.Register, t *rules.Tally) bool {
 			for s := range g.Planes[1:] {
@@ -121,14 +121,14 @@ func awaitRepliesOnRails(g *planetest.Group, member int, rails ...bool) {
 		_, t := g.Look(0)
 		matches := true
 		for rail, want := range rails {
-			matches = matches && (t.Heard[member].Rails[rail] == round) == want && (r.BeatRails[rail] == round) == want
+			matches = matches && (t.Heard[member].Rails[rail] == round) == want && (r.HeartbeatRails[rail] == round) == want
 		}
 		if matches {
 			return
 		}
 		if plane.Now() > end {
 			g.T.Fatalf("round %d: member %d received rounds %v and answered rounds %v, by rail; want replies on rails %v; counters %v",
-				round, member, r.BeatRails, t.Heard[member].Rails, rails, planetest.Counted(g.Planes[0]))
+				round, member, r.HeartbeatRails, t.Heard[member].Rails, rails, planetest.Counted(g.Planes[0]))
 		}
 	}
 }
@@ -163,16 +163,16 @@ func newUpperGroup(t *testing.T, transport string, attach []string) *upperGroup 
 				Name: fmt.Sprintf("cn%03d", i), Incarnation: r.Incarnation, RPC: "cn:1", Rails: planetest.Endpoints(p),
 			}}
 			if place == planetest.LeaderPlace {
-				u.roster.Seats = append(u.roster.Seats, seat)
+				u.roster.Entries = append(u.roster.Entries, seat)
 			} else {
 				seats = append(seats, seat)
 			}
 		}
 	}
-	u.roster.Seats = append(u.roster.Seats, seats...) // sorted by slot
+	u.roster.Entries = append(u.roster.Entries, seats...) // sorted by slot
 	for i, p := range u.planes {
 		for place, slot := range map[rules.Place]uint16{planetest.LeaderPlace: uint16(i), planetest.SeatPlace: rules.FirstSeat + uint16(i)} {
-			as := rules.Command{
+			as := rules.Operation{
 				Level: 1, Seat: place.Seat(), Cluster: wire.ClusterID(planetest.TestCluster), Instance: planetest.TestInstance, Slot: slot,
 			}
 			planetest.Join(t, p, as, u.roster)
@@ -182,18 +182,18 @@ func newUpperGroup(t *testing.T, transport string, attach []string) *upperGroup 
 }
 
 func (u *upperGroup) allSlots() (b rules.Bitmap) {
-	for i := range u.roster.Seats {
-		b.Set(u.roster.Seats[i].Slot)
+	for i := range u.roster.Entries {
+		b.Set(u.roster.Entries[i].Slot)
 	}
 	return b
 }
 
-// beat returns a command that sends a heartbeat immediately.
-func (u *upperGroup) beat() rules.Command {
+// heartbeat returns an operation that sends a heartbeat immediately.
+func (u *upperGroup) heartbeat() rules.Operation {
 	all := u.allSlots()
-	return rules.Command{
-		Kind: rules.CommandBeat, Level: 1, Seat: 1, Now: 1, Ballot: u.ballot, Seq: 1, New: all, Old: all, WindowNS: 1e9,
-		Beats: rules.Beats{Digest: 77, Roster: u.roster.Version(), GraceNS: 1 << 62, StaleMS: 1 << 31, IntervalUS: 1e9, LeaseUS: 35e8, Rounds: 5},
+	return rules.Operation{
+		Kind: rules.OperationHeartbeat, Level: 1, Seat: 1, Now: 1, Ballot: u.ballot, Seq: 1, New: all, Old: all, WindowNS: 1e9,
+		Heartbeats: rules.Heartbeats{Digest: 77, Roster: u.roster.Version(), GraceNS: 1 << 62, StaleMS: 1 << 31, IntervalUS: 1e9, LeaseUS: 35e8, Rounds: 5},
 	}
 }
 
@@ -219,7 +219,7 @@ func TestUpperLevelRegistersAllVote(t *testing.T) {
 				if plane.Now() > end {
 					t.Fatalf("only %v voted; counters %v and %v", tally.Votes, planetest.Counted(u.planes[0]), planetest.Counted(u.planes[1]))
 				}
-				must.Do(t, errors.Join(leader.Apply(u.beat()), leader.Trouble()))
+				must.Do(t, errors.Join(leader.Apply(u.heartbeat()), leader.Trouble()))
 				for _, i := range []int{1, 0, 1, 0} {
 					w, err := u.planes[i].Wait(plane.Now().Add(5e6))
 					must.Do(t, err)
@@ -251,17 +251,17 @@ func TestUpperHeartbeatGoesToSuccessor(t *testing.T) {
 		t.Run(attach, func(t *testing.T) {
 			u := newUpperGroup(t, plane.TransportUDP, []string{attach, plane.AttachSocket})
 			former, successor := u.planes[0], u.planes[1]
-			for _, c := range []rules.Command{
-				{Kind: rules.CommandVacate, Level: 1},
-				{Kind: rules.CommandJoin, Level: 1, Cluster: wire.ClusterID(planetest.TestCluster), Instance: planetest.TestInstance, Slot: 0},
+			for _, c := range []rules.Operation{
+				{Kind: rules.OperationVacate, Level: 1},
+				{Kind: rules.OperationJoin, Level: 1, Cluster: wire.ClusterID(planetest.TestCluster), Instance: planetest.TestInstance, Slot: 0},
 			} {
 				must.Do(t, successor.Apply(c))
 			}
 			var r rules.Register
 			successor.Snapshot(planetest.LeaderPlace, &r, nil, rules.Bitmap{})
-			next := u.roster.Seats[1].Peer
+			next := u.roster.Entries[1].Peer
 			next.Incarnation = r.Incarnation
-			u.roster = &rules.Roster{Seats: append([]rules.Entry{{Slot: 0, Peer: next}}, u.roster.Seats[2:]...)}
+			u.roster = &rules.Roster{Entries: append([]rules.Entry{{Slot: 0, Peer: next}}, u.roster.Entries[2:]...)}
 			for _, p := range u.planes {
 				planetest.Tell(t, p, planetest.LeaderPlace, u.roster)
 				planetest.Tell(t, p, planetest.SeatPlace, u.roster)
@@ -273,7 +273,7 @@ func TestUpperHeartbeatGoesToSuccessor(t *testing.T) {
 					t.Fatalf("the group's new leader received no heartbeat; counters %v and %v",
 						planetest.Counted(former), planetest.Counted(successor))
 				}
-				must.Do(t, errors.Join(former.Apply(u.beat()), former.Trouble()))
+				must.Do(t, errors.Join(former.Apply(u.heartbeat()), former.Trouble()))
 				if _, err := successor.Wait(plane.Now().Add(5e6)); err != nil {
 					t.Fatal(err)
 				}
@@ -290,10 +290,10 @@ func TestUpperHeartbeatGoesToSuccessor(t *testing.T) {
 func TestOnlyVacatingSeatClearsTally(t *testing.T) {
 	u := newUpperGroup(t, plane.TransportUDP, []string{plane.AttachTC, plane.AttachSocket})
 	for i, p := range u.planes {
-		ask := rules.Command{Kind: rules.CommandAsk, Level: 1, Seat: 1, Ballot: u.ballot, Seq: 1, New: u.allSlots(), Old: u.allSlots(), WindowNS: 1e9}
+		ask := rules.Operation{Kind: rules.OperationAsk, Level: 1, Seat: 1, Ballot: u.ballot, Seq: 1, New: u.allSlots(), Old: u.allSlots(), WindowNS: 1e9}
 		must.Do(t, p.Apply(ask))
 		for seat, want := range []rules.Ballot{u.ballot, 0} {
-			must.Do(t, p.Apply(rules.Command{Kind: rules.CommandVacate, Level: 1, Seat: uint8(seat)}))
+			must.Do(t, p.Apply(rules.Operation{Kind: rules.OperationVacate, Level: 1, Seat: uint8(seat)}))
 			var r rules.Register
 			var tally rules.Tally
 			place := planetest.LeaderPlace + rules.Place(seat)

@@ -8,7 +8,7 @@
 
 #include "state/maps.h"
 
-/* rules.CommandKind */
+/* rules.OperationKind */
 enum rc_command_kind {
 	RC_COMMAND_VACATE = 1,
 	RC_COMMAND_JOIN = 2,
@@ -19,7 +19,7 @@ enum rc_command_kind {
 	RC_COMMAND_BEAT = 7,
 };
 
-/* rules.Command */
+/* rules.Operation */
 struct rc_command {
 	enum rc_command_kind kind;
 	__u32 preparing;
@@ -70,7 +70,7 @@ enum rc_op {
 	 */
 	RC_OP_WATCH = 3,
 	/*
-	 * Builds and signs the next heartbeat if one is due or was requested (rules.Tally.Beat). The header is followed by
+	 * Builds and signs the next heartbeat if one is due or was requested (rules.Tally.Heartbeat). The header is followed by
 	 * 2 * RC_FRAME_LEN bytes of scratch space. If `sent` is 1 on return, the heartbeat follows the header and is ready
 	 * to send to the slots in `to`.
 	 */

@@ -141,7 +141,7 @@ struct rc_report {
 	__u32 zero;
 };
 
-/* rules.Echoed */
+/* rules.Replied */
 struct rc_echoed {
 	__u64 round;
 	__u64 at;
@@ -193,7 +193,7 @@ struct rc_group {
 	__u32 orphaned; /* 1 if the daemon had exited when the last frame arrived */
 };
 
-/* rules.Beats: the content of a leader's heartbeats, and the parameters of its failure detection. */
+/* rules.Heartbeats: the content of a leader's heartbeats, and the parameters of its failure detection. */
 struct rc_beats {
 	__u64 committed;
 	__u64 digest;

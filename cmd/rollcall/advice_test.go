@@ -18,8 +18,8 @@ import (
 	"rollcall/tests/must"
 )
 
-// advisedCommand matches a command in backticks or after the word "run". Without backticks, it ends before the first word
-// that continues the sentence.
+// advisedCommand matches a command in backticks or after the word "run". Without backticks, it ends before the first
+// word that continues the sentence.
 var (
 	advisedCommand = regexp.MustCompile("(?:`|\\b[Rr]un )rollcall ([a-z][^`|;,.:()\n\"]*)")
 	sentenceWord   = regexp.MustCompile(` (and|as|before|for|if|in|on|or|there|to|with)\b.*`)

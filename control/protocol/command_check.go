@@ -10,7 +10,7 @@ import (
 )
 
 // CommandCheck decides whether a host accepts an operator's command. It reads only a snapshot of the host, so a driver
-// can refuse a command without a step. Host.Step may still refuse OrderAbandon and OrderRecover, with EventRefused.
+// can refuse a command without a step. Host.Step may still refuse CommandAbandon and CommandRecover, with EventRefused.
 type CommandCheck struct {
 	Status *HostStatus
 	// Register is the register of place 0. It must be current at Now, because it holds the lease.
@@ -20,13 +20,13 @@ type CommandCheck struct {
 	HasGroups bool
 	// Allowed lists the nodes of the host's group.
 	Allowed []string
-	// StaysOut is set if the driver repeats OrderLeave at each start, because an operator has told the node to stay
+	// StaysOut is set if the driver repeats CommandLeave at each start, because an operator has told the node to stay
 	// out.
 	StaysOut bool
 	// Unsaved is set while StaysOut differs from what is on disk. A leave or a join may then be repeated, so that the
 	// operator learns whether it is saved now.
 	Unsaved bool
-	// UntilStart is set if the OrderLeave in question lasts only until the daemon starts again.
+	// UntilStart is set if the CommandLeave in question lasts only until the daemon starts again.
 	UntilStart bool
 }
 
@@ -35,18 +35,18 @@ var errNoMember = errors.New("this node is not a member; run the command on a me
 // Refusal returns why the command in the input does not apply to the host, or nil if the driver may pass it to Step.
 func (c *CommandCheck) Refusal(in *HostInput) error {
 	hasLeft, isValid, isMember := c.Status.Group.Role == "left", c.Register.Valid(c.Now), c.Register.State == rules.RegisterMember
-	switch in.Order {
-	case OrderLeave:
+	switch in.Command {
+	case CommandLeave:
 		changesNothing := c.UntilStart || c.StaysOut && !c.Unsaved
 		if hasLeft && changesNothing {
 			return errors.New("this node has already left")
 		}
-	case OrderJoin:
+	case CommandJoin:
 		mayStayOut := c.StaysOut || c.Unsaved
 		if !hasLeft && !mayStayOut && isValid { // Without a valid lease, the node may be about to leave.
 			return errors.New("this node has not left; it joins automatically")
 		}
-	case OrderShutdown:
+	case CommandShutdown:
 		if !isMember {
 			return errNoMember
 		}
@@ -54,14 +54,14 @@ func (c *CommandCheck) Refusal(in *HostInput) error {
 			return errors.New("this node has no valid view, so the cluster may still be running elsewhere; " +
 				"run the command on a node with a valid view, or confirm it as docs/troubleshoot.md describes")
 		}
-	case OrderReadmit:
+	case CommandReadmit:
 		if !slices.Contains(c.Allowed, in.Name) {
 			return fmt.Errorf("%.80q is not in this node's group; run the command on a node of its group", in.Name)
 		}
 		if !isMember {
 			return errNoMember
 		}
-	case OrderRecover:
+	case CommandRecover:
 		return c.recoveryRefusal()
 	}
 	return nil

@@ -39,7 +39,7 @@ type Config struct {
 	RelayAbove int
 	// FoundWait is how long founders wait for nodes that do not answer before they bootstrap the cluster.
 	FoundWait   time.Duration
-	AgentGrace  time.Duration // AgentGrace is how long a daemon may be silent before its node is stale.
+	DaemonGrace time.Duration // DaemonGrace is how long a daemon may be silent before its node is stale.
 	RemoveStale bool          // RemoveStale makes the leader remove stale members (on_stale = "remove").
 	// Quarantine is the number of removals within ten minutes after which a node is quarantined. Zero disables both
 	// quarantine and probation.
@@ -57,9 +57,9 @@ type Config struct {
 	// LastFounders is the last HostOutput.Founders on this host under the cluster's present name. It is zero if there
 	// has been an Output.Record since.
 	LastFounders record.FounderList
-	// Contents encodes and decodes group states. If it is nil, the host uses its own codec.
-	Contents Contents
-	Rosters  []*rules.Roster // Rosters is the last Output.Rosters of the previous daemon on this host.
+	// GroupStateCodec encodes and decodes group states. If it is nil, the host uses its own codec.
+	GroupStateCodec GroupStateCodec
+	Rosters         []*rules.Roster // Rosters is the last Output.Rosters of the previous daemon on this host.
 	// Departures is the last HostOutput.Departures of the previous daemon, if the host has not rebooted since.
 	Departures []Departure
 	// WriteBehind is set if the driver continues to call Step while it writes a record. It must then set Input.Unsaved
@@ -87,9 +87,9 @@ type HostConfig struct {
 	Held [rules.Places][]*rules.Roster
 }
 
-// Contents encodes group states for messages, and decodes them. By default each host has its own codec. A program that
-// simulates many hosts can supply an implementation that shares one copy of each state among them.
-type Contents interface {
+// GroupStateCodec encodes group states for messages, and decodes them. By default each host has its own codec. A
+// program that simulates many hosts can supply an implementation that shares one copy of each state among them.
+type GroupStateCodec interface {
 	// Pack encodes the difference between base and g. If base is nil, it encodes all of g.
 	Pack(cluster string, instance uint32, base, g *view.Group) ([]byte, error)
 	// Unpack decodes the result of Pack.

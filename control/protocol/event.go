@@ -30,11 +30,11 @@ type Event struct {
 type Evidence struct {
 	Name string
 	Slot uint16
-	// LastEcho is when the member's last reply arrived, or zero if it never replied to this leader.
-	LastEcho rules.Time
-	Missed   int  // Missed counts the rounds that the member missed while other members replied.
-	Left     bool // Left is set if the member left gracefully.
-	Why      string
+	// LastReply is when the member's last reply arrived, or zero if it never replied to this leader.
+	LastReply rules.Time
+	Missed    int  // Missed counts the rounds that the member missed while other members replied.
+	Left      bool // Left is set if the member left gracefully.
+	Why       string
 
 	Round uint64 // Round is the newest round at the time of the verdict.
 	// Answered is the newest round that the member answered, or 0 if it never replied to this leader.
@@ -50,21 +50,21 @@ type EventKind uint8
 
 // The kinds of event. If Event.Why is set, it gives the reason.
 const (
-	EventInstalled   EventKind = iota + 1 // this node installed a view
-	EventElected                          // this node became the leader
-	EventDeposed                          // this node is no longer the leader
-	EventSuspect                          // the members in Removed have missed rounds
-	EventRemoved                          // this node was removed from the view
-	EventLost                             // this node hears no quorum or no leader
-	EventFounded                          // a new instance, or a new generation of a group, started
-	EventLeft                             // this node left gracefully
-	EventQuarantined                      // Nodes were quarantined
-	EventReadmitted                       // the quarantine of Nodes ended
-	EventRefused                          // a join request or an operator's command was refused
-	EventMismatch                         // a view does not match its digest
-	EventRailLost                         // Nodes no longer reply on Rail, but do on other rails
-	EventRailBack                         // Nodes reply on Rail again
-	EventProbation                        // Nodes asked to rejoin, but their links are still unreliable
+	EventInstalled    EventKind = iota + 1 // this node installed a view
+	EventElected                           // this node became the leader
+	EventDeposed                           // this node is no longer the leader
+	EventSuspect                           // the members in Removed have missed rounds
+	EventRemoved                           // this node was removed from the view
+	EventLost                              // this node hears no quorum or no leader
+	EventBootstrapped                      // a new instance, or a new generation of a group, started
+	EventLeft                              // this node left gracefully
+	EventQuarantined                       // Nodes were quarantined
+	EventReadmitted                        // the quarantine of Nodes ended
+	EventRefused                           // a join request or an operator's command was refused
+	EventMismatch                          // a view does not match its digest
+	EventRailLost                          // Nodes no longer reply on Rail, but do on other rails
+	EventRailBack                          // Nodes reply on Rail again
+	EventProbation                         // Nodes asked to rejoin, but their links are still unreliable
 	// the child group Group has no generations left, so it cannot be re-formed
 	EventSpent
 	EventDiskLost  // from the driver: a founder cannot write its record

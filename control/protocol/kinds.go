@@ -31,9 +31,9 @@ const (
 	MessageFetch MessageKind = "fetch"
 	// MessageLeave asks the leader to remove the sender.
 	MessageLeave MessageKind = "leave"
-	// MessageAsk asks for the receiver's FoundState, so that a founder can decide whether it may bootstrap.
+	// MessageAsk asks for the receiver's BootstrapState, so that a founder can decide whether it may bootstrap.
 	MessageAsk MessageKind = "found-ask"
-	// MessageState carries a FoundState. It answers MessageAsk, and a leader also uses it to announce its cluster.
+	// MessageState carries a BootstrapState. It answers MessageAsk, and a leader also uses it to announce its cluster.
 	MessageState MessageKind = "found-state"
 	// MessagePropose asks for a vote to bootstrap Instance with the nodes in Roster. Version is the proposed generation
 	// of the top level, and State is all that the proposer knows about earlier instances.
@@ -43,23 +43,23 @@ const (
 	// MessageShutdown announces that an operator has ended Instance, and that the sender has left it. Version is Forced
 	// if the operator has confirmed that no quorum can continue.
 	MessageShutdown MessageKind = "shutdown"
-	// MessageDecree asks the receiver to re-form its group with the nodes in Roster. Version is the new generation, and
+	// MessageReform asks the receiver to re-form its group with the nodes in Roster. Version is the new generation, and
 	// the first view must have a higher sequence number than Epoch.
-	MessageDecree MessageKind = "decree"
+	MessageReform MessageKind = "decree"
 	// MessageReadmit ends the quarantine of the node called Name.
 	MessageReadmit MessageKind = "readmit"
 	// MessageInvite asks the receiver to become a voter at Level. Version is 1 if a group's leader has forwarded it.
 	MessageInvite MessageKind = "invite"
-	// MessageContent carries a part of the state that the group Level, Group has decided.
-	MessageContent MessageKind = "content"
+	// MessageGroupState carries a part of the state that the group Level, Group has decided.
+	MessageGroupState MessageKind = "content"
 	// MessageWant asks for that state. Version is the digest of the state that the sender has, or 0 if it has none.
 	MessageWant MessageKind = "want"
 	// MessageVirtual forwards a request about virtual clusters to the root. Version is the ID of the request, and Epoch
 	// is the epoch that the sender has installed.
 	MessageVirtual MessageKind = "virtual"
-	// MessageOrdered reports the outcome of that request in Answer. Version is the ID of the request, and Epoch is the
-	// view that contains it.
-	MessageOrdered MessageKind = "ordered"
+	// MessageCommandResult reports the outcome of that request in Answer. Version is the ID of the request, and Epoch
+	// is the view that contains it.
+	MessageCommandResult MessageKind = "ordered"
 	// MessageLeft names in Left the nodes that left the group Group gracefully, once the last of them has left.
 	MessageLeft MessageKind = "left"
 	// MessageForward carries a message whose sender cannot reach the destination directly.
@@ -151,7 +151,7 @@ func Describe(k MessageKind) (row KindInfo, known bool) {
 		}
 	case MessageVote:
 		row = KindInfo{Route: Router.RouteBootstrap, Receive: Receiver.HandleBootstrapVote, needs: needsInstance}
-	case MessageDecree:
+	case MessageReform:
 		row = KindInfo{
 			Route: Router.RouteReform, Receive: Receiver.HandleReform, needs: needsInstance | needsGeneration | needsRoster,
 			Loopback: LoopbackAccepted, NeedsHierarchy: true,
@@ -161,16 +161,16 @@ func Describe(k MessageKind) (row KindInfo, known bool) {
 			Route: Router.RouteInvite, Receive: Receiver.HandleInvite, needs: needsInstance,
 			Loopback: LoopbackAbove, NeedsHierarchy: true,
 		}
-	case MessageContent:
-		row = KindInfo{Route: Router.RouteGroupState, needs: needsInstance | needsContent, NeedsHierarchy: true}
+	case MessageGroupState:
+		row = KindInfo{Route: Router.RouteGroupState, needs: needsInstance | needsGroupState, NeedsHierarchy: true}
 	case MessageWant:
 		row = KindInfo{Route: Router.RouteGroupStateRequest, needs: needsInstance, NeedsHierarchy: true}
 	case MessageVirtual:
 		row = KindInfo{
-			Route: Router.RouteVMRequest, Receive: Receiver.HandleVMRequest, needs: needsInstance | needsOrder,
+			Route: Router.RouteVMRequest, Receive: Receiver.HandleVMRequest, needs: needsInstance | needsCommand,
 			Loopback: LoopbackAlways, AnyLevel: true,
 		}
-	case MessageOrdered:
+	case MessageCommandResult:
 		row = KindInfo{
 			Route: Router.RouteVMOutcome, Receive: Receiver.HandleVMOutcome, needs: needsInstance | needsAnswer,
 			Loopback: LoopbackAccepted, AnyLevel: true,
@@ -244,8 +244,8 @@ const (
 	needsGeneration // Version must be a generation
 	needsRoster
 	needsState
-	needsContent
-	needsOrder
+	needsGroupState
+	needsCommand
 	needsAnswer
 	needsName
 	needsForward
@@ -266,8 +266,8 @@ func (f fields) check(m *Message) error {
 		{needsGeneration, "generation", m.Version != 0 && m.Version < 1<<16},
 		{needsRoster, "roster", m.Roster != nil},
 		{needsState, "state", m.State != nil},
-		{needsContent, "content", m.Content != nil},
-		{needsOrder, "order", m.Order != nil},
+		{needsGroupState, "content", m.GroupState != nil},
+		{needsCommand, "order", m.Command != nil},
 		{needsAnswer, "answer", m.Answer != nil},
 		{needsForward, "forward", m.Forward != nil},
 	}

@@ -41,15 +41,15 @@ type Message struct {
 	Inquiry Inquiry `json:"inquiry,omitzero"`
 	// Seat is set above level 0 if the message concerns the voter on the sender's host, and not the node that
 	// represents its group. In an answer it refers to the receiver's host.
-	Seat     bool               `json:"seat,omitempty"`
-	Standing *Standing          `json:"standing,omitempty"`
-	Content  *Content           `json:"content,omitempty"`
-	Answer   *Answer            `json:"answer,omitempty"`
-	State    *record.FoundState `json:"state,omitempty"`
+	Seat       bool                   `json:"seat,omitempty"`
+	Standing   *Standing              `json:"standing,omitempty"`
+	GroupState *GroupState            `json:"content,omitempty"`
+	Answer     *Answer                `json:"answer,omitempty"`
+	State      *record.BootstrapState `json:"state,omitempty"`
 
-	Order *virtual.Order `json:"order,omitempty"` // Order is a request about virtual clusters.
+	Command *virtual.Command `json:"order,omitempty"` // Command is a request about virtual clusters.
 
-	// Left names nodes that left gracefully, in MessageLeft and in the first part of MessageContent.
+	// Left names nodes that left gracefully, in MessageLeft and in the first part of MessageGroupState.
 	Left []Leaver `json:"left,omitempty"`
 	// Forward is set in MessageForward. All other fields except Kind and From are those of the original message.
 	Forward *Forward `json:"forward,omitempty"`
@@ -118,9 +118,9 @@ type Standing struct {
 	Slots [rules.Levels]uint64 `json:"slots,omitempty"`
 }
 
-// Content carries a group state as an encoded view.Delta. An encoding that is too long for one message is split into
+// GroupState carries a group state as an encoded view.Delta. An encoding that is too long for one message is split into
 // parts.
-type Content struct {
+type GroupState struct {
 	Seq   uint64 `json:"seq"`
 	Part  int    `json:"part"` // Part is the index of this part, starting at 0.
 	Parts int    `json:"parts"`
@@ -130,7 +130,7 @@ type Content struct {
 	Body  []byte `json:"body"`
 }
 
-func (c *Content) isValid() bool {
+func (c *GroupState) isValid() bool {
 	numbered := 0 <= c.Part && c.Part < c.Parts && c.Parts <= PartsMax
 	fits := len(c.Body) <= PartMax && len(c.Root) <= rules.NameMax && c.Table <= rules.VirtualMax
 	return numbered && fits && c.Table >= 0
@@ -210,7 +210,7 @@ func (m *Message) Validate() error {
 	if m.Level >= rules.Levels {
 		return fmt.Errorf("message %q from %s: level %d exceeds the maximum of %d", m.Kind, m.From.Name, m.Level, rules.Levels-1)
 	}
-	if c := m.Content; c != nil && !c.isValid() {
+	if c := m.GroupState; c != nil && !c.isValid() {
 		return fmt.Errorf("message %q from %s: invalid content: part %d of %d with %d bytes (the limits are %d parts of %d bytes)",
 			m.Kind, m.From.Name, c.Part, c.Parts, len(c.Body), PartsMax, PartMax)
 	}
@@ -220,7 +220,7 @@ func (m *Message) Validate() error {
 	if s := m.Standing; s != nil && s.Slot >= rules.Slots {
 		return fmt.Errorf("message %q from %s: slot %d exceeds the maximum of %d", m.Kind, m.From.Name, s.Slot, rules.Slots-1)
 	}
-	state, roster := cmp.Or(m.State, new(record.FoundState)), cmp.Or(m.Roster, new(rules.Roster))
+	state, roster := cmp.Or(m.State, new(record.BootstrapState)), cmp.Or(m.Roster, new(rules.Roster))
 	if err := cmp.Or(state.Record.Validate(), FoundersIn(m).Validate(), roster.Validate(), record.ValidateVMTable(roster.Virtual)); err != nil {
 		return fmt.Errorf("message %q from %s: %w", m.Kind, m.From.Name, err)
 	}

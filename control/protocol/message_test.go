@@ -39,11 +39,11 @@ func goodMessage() *Message {
 	p := rules.Peer{Name: "cn001", Incarnation: 7, RPC: "cn001:7746"}
 	return &Message{
 		Kind: MessageRoster, Cluster: "tofu", From: p, Instance: 3, Version: 9,
-		Roster: &rules.Roster{Seats: []rules.Entry{
+		Roster: &rules.Roster{Entries: []rules.Entry{
 			{Slot: 0, Peer: p}, {Slot: 5, Peer: rules.Peer{Name: "cn002", Incarnation: 8, RPC: "cn002:7746"}},
 		}},
 		Answer: &Answer{Status: AnswerWaiting},
-		State:  &record.FoundState{},
+		State:  &record.BootstrapState{},
 	}
 }
 
@@ -86,12 +86,12 @@ func TestMessageValidate(t *testing.T) {
 		{"redirect address too long", "too long", func(m *Message) { m.Answer.Leader = strings.Repeat("h", rules.RPCMax+1) }},
 		{"too many voters", "voters", func(m *Message) { m.State.Record.Voters = make([]record.Voter, record.FoundersMax+1) }},
 		{"anchor too large", "voters", func(m *Message) { m.State.Record.Anchor = make([]record.Voter, record.FoundersMax+1) }},
-		{"slots in descending order", "ascend", func(m *Message) { m.Roster.Seats[0].Slot = 6 }},
-		{"duplicate slot", "ascend", func(m *Message) { m.Roster.Seats[1].Slot = 0 }},
-		{"slot out of range", "below", func(m *Message) { m.Roster.Seats[1].Slot = rules.Slots }},
-		{"duplicate node", "already", func(m *Message) { m.Roster.Seats[1].Name = "cn001" }},
-		{"entry without an incarnation", "incarnation", func(m *Message) { m.Roster.Seats[1].Incarnation = 0 }},
-		{"too many entries", "entries", func(m *Message) { m.Roster.Seats = make([]rules.Entry, rules.Slots+1) }},
+		{"slots in descending order", "ascend", func(m *Message) { m.Roster.Entries[0].Slot = 6 }},
+		{"duplicate slot", "ascend", func(m *Message) { m.Roster.Entries[1].Slot = 0 }},
+		{"slot out of range", "below", func(m *Message) { m.Roster.Entries[1].Slot = rules.Slots }},
+		{"duplicate node", "already", func(m *Message) { m.Roster.Entries[1].Name = "cn001" }},
+		{"entry without an incarnation", "incarnation", func(m *Message) { m.Roster.Entries[1].Incarnation = 0 }},
+		{"too many entries", "entries", func(m *Message) { m.Roster.Entries = make([]rules.Entry, rules.Slots+1) }},
 	} {
 		m := goodMessage()
 		c.corrupt(m)

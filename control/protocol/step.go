@@ -7,19 +7,19 @@ import (
 	"rollcall/view"
 )
 
-// Order is an operator's command to a node.
-type Order uint8
+// Command is an operator's command to a node.
+type Command uint8
 
 // The operator's commands.
 const (
-	OrderNone     Order = iota
-	OrderLeave          // transfer any leadership, and then leave the cluster
-	OrderJoin           // rejoin after OrderLeave
-	OrderShutdown       // end the instance on all nodes
-	OrderAbandon        // declare the instance Input.Abandon dead, so that the next can be bootstrapped
-	OrderReadmit        // end the quarantine of the node Input.Name
-	OrderRecover        // declare the unreachable top-level voters dead, and continue without them
-	OrderResign         // transfer any leadership, because the daemon is about to stop or its disk has failed
+	CommandNone     Command = iota
+	CommandLeave            // transfer any leadership, and then leave the cluster
+	CommandJoin             // rejoin after CommandLeave
+	CommandShutdown         // end the instance on all nodes
+	CommandAbandon          // declare the instance Input.Abandon dead, so that the next can be bootstrapped
+	CommandReadmit          // end the quarantine of the node Input.Name
+	CommandRecover          // declare the unreachable top-level voters dead, and continue without them
+	CommandResign           // transfer any leadership, because the daemon is about to stop or its disk has failed
 )
 
 // Input is the argument of Node.Step. Register and Tally must be current at the time of the step. The node keeps
@@ -36,12 +36,12 @@ type Input struct {
 	// is.
 	Unsaved bool
 	Message *Message // Message is a message from another daemon that has passed Validate, or nil.
-	Order   Order
-	Abandon uint32 // Abandon is the instance that OrderAbandon declares dead.
-	Force   bool   // Force makes OrderShutdown close the instance without the acknowledgment of a quorum.
-	Name    string // Name is the node that OrderReadmit applies to.
+	Command Command
+	Abandon uint32 // Abandon is the instance that CommandAbandon declares dead.
+	Force   bool   // Force makes CommandShutdown close the instance without the acknowledgment of a quorum.
+	Name    string // Name is the node that CommandReadmit applies to.
 
-	Virtual *VirtualOrder // Virtual is a VM command that was given on this host, or nil.
+	Virtual *VirtualCommand // Virtual is a VM command that was given on this host, or nil.
 }
 
 // Output is the result of Node.Step. The driver must perform its effects in the order that control.Carry implements.
@@ -54,8 +54,8 @@ type Output struct {
 	RecordFirst bool
 	// Rosters lists all rosters that the node holds, and is set only if they have changed. The driver stores them for
 	// the next daemon. The first roster maps slots to addresses from now on.
-	Rosters  []*rules.Roster
-	Commands []rules.Command // Commands are operations on the register and the tally.
+	Rosters    []*rules.Roster
+	Operations []rules.Operation // Operations are operations on the register and the tally.
 	// Frames are the frames to send. If To includes this node's slot, the frame must be delivered to the local register
 	// first.
 	Frames   []rules.Outgoing
@@ -71,13 +71,13 @@ type Output struct {
 	Outcomes []VirtualOutcome // Outcomes are the results of VM commands that were given on this host.
 }
 
-// VirtualOrder is a VM command that was given on this host.
-type VirtualOrder struct {
+// VirtualCommand is a VM command that was given on this host.
+type VirtualCommand struct {
 	ID uint64 // ID must differ from that of every earlier command, including those given to a previous daemon.
-	*virtual.Order
+	*virtual.Command
 }
 
-// VirtualOutcome is the result of a VirtualOrder.
+// VirtualOutcome is the result of a VirtualCommand.
 type VirtualOutcome struct {
 	ID uint64
 	// Why explains why the command failed or its result is unknown. If it is empty, the command succeeded and is
@@ -97,16 +97,16 @@ type HostInput struct {
 	// is.
 	Unsaved bool
 	Message *Message // Message is a message from another daemon that has passed Validate, or nil.
-	Order   Order
-	Abandon uint32 // Abandon is the instance that OrderAbandon declares dead.
-	// Force applies OrderAbandon even if members of that instance still follow a leader. It makes OrderShutdown close
+	Command Command
+	Abandon uint32 // Abandon is the instance that CommandAbandon declares dead.
+	// Force applies CommandAbandon even if members of that instance still follow a leader. It makes CommandShutdown close
 	// the instance without the acknowledgment of a quorum.
 	Force bool
-	Name  string // Name is the node that OrderReadmit applies to.
+	Name  string // Name is the node that CommandReadmit applies to.
 
-	Virtual *VirtualOrder // Virtual is a VM command that was given on this host, or nil.
+	Virtual *VirtualCommand // Virtual is a VM command that was given on this host, or nil.
 
-	// Answered lists the addresses from HostOutput.Knocks that have answered a TCP probe since the last step.
+	// Answered lists the addresses from HostOutput.TCPProbes that have answered a TCP probe since the last step.
 	Answered []string
 }
 
@@ -115,8 +115,8 @@ type HostInput struct {
 type HostOutput struct {
 	Record      *record.InstanceRecord // Record and RecordFirst have the same meaning as in Output.
 	RecordFirst bool
-	Rosters     []PlaceRosters  // Rosters has an entry for each place whose rosters have changed.
-	Commands    []rules.Command // Commands are operations on registers and tallies. Each applies to its own Place.
+	Rosters     []PlaceRosters    // Rosters has an entry for each place whose rosters have changed.
+	Operations  []rules.Operation // Operations are operations on registers and tallies. Each applies to its own Place.
 	Frames      []rules.Outgoing
 	Messages    []Envelope
 	// Departures is the history of the group at level 0, and is set only if it has changed. The driver stores it for
@@ -141,10 +141,10 @@ type HostOutput struct {
 	Virtual  *virtual.Table // Virtual and Outcomes have the same meaning as in Output.
 	Outcomes []VirtualOutcome
 
-	// Knocks lists the RPC addresses to which the driver must send TCP probes, in this order. A probe opens a
+	// TCPProbes lists the RPC addresses to which the driver must send TCP probes, in this order. A probe opens a
 	// connection and closes it again. A refused connection counts as an answer, because it shows that the host's kernel
 	// is alive. The driver may abandon a probe after a few intervals.
-	Knocks []string
+	TCPProbes []string
 }
 
 // PlaceRosters lists all rosters that the node at Place holds. The driver stores them for the next daemon. If
@@ -154,7 +154,7 @@ type PlaceRosters struct {
 	Rosters []*rules.Roster
 }
 
-// Witnesses is the largest number of addresses at the end of HostOutput.Knocks that belong to hosts known to be
+// Witnesses is the largest number of addresses at the end of HostOutput.TCPProbes that belong to hosts known to be
 // alive. A round of probes counts only if one of them answers. If any probe did not leave this host, the driver
 // must withhold their answers.
 const Witnesses = 3
@@ -162,7 +162,7 @@ const Witnesses = 3
 // Alone converts a node's output into the output of a host that runs only that node.
 func (out *Output) Alone() HostOutput {
 	all := HostOutput{
-		Record: out.Record, RecordFirst: out.RecordFirst, Commands: out.Commands, Frames: out.Frames, Messages: out.Messages,
+		Record: out.Record, RecordFirst: out.RecordFirst, Operations: out.Operations, Frames: out.Frames, Messages: out.Messages,
 		Group: out.View, Left: out.Left, Events: out.Events, Virtual: out.Virtual, Outcomes: out.Outcomes,
 	}
 	if len(out.Rosters) > 0 {

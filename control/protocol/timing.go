@@ -59,9 +59,9 @@ const InviteDelay = 3 * time.Second
 // deadline.
 const MaxStepInterval = 10 * time.Second
 
-// Nap returns the longest time for which a driver may sleep, whatever the deadline. The daemon then shows that it is
-// alive at least twice within Config.AgentGrace.
-func Nap(grace time.Duration) time.Duration { return min(MaxStepInterval, grace/2) }
+// MaxSleep returns the longest time for which a driver may sleep, whatever the deadline. The daemon then shows that it
+// is alive at least twice within Config.DaemonGrace.
+func MaxSleep(grace time.Duration) time.Duration { return min(MaxStepInterval, grace/2) }
 
 // MaxWaiting is how many waiting nodes a founder counts by name in one period.
 const MaxWaiting = 1 << 16

@@ -35,8 +35,8 @@ func OwnerOfGeneration(child uint16) uint16 {
 
 // OwnerOfGenerations returns the highest OwnerOfGeneration of the groups in a roster, or 0 if it names no group.
 func OwnerOfGenerations(r *rules.Roster) (owner uint16) {
-	for i := range r.Seats {
-		owner = max(owner, OwnerOfGeneration(r.Seats[i].Below.Generation()))
+	for i := range r.Entries {
+		owner = max(owner, OwnerOfGeneration(r.Entries[i].Below.Generation()))
 	}
 	return owner
 }

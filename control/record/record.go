@@ -38,9 +38,9 @@ type InstanceRecord struct {
 	// Votes lists the votes for later lifetimes of the cluster in ascending order, except those whose proposals are
 	// known to be withdrawn. Tried is the highest instance that this founder has ever voted for, and TriedGeneration is
 	// the highest generation of Instance that it has voted for. A proposer therefore uses no number twice.
-	Votes           []FoundVote `json:"votes,omitempty"`
-	Tried           uint32      `json:"tried,omitempty"`
-	TriedGeneration uint16      `json:"tried_generation,omitempty"`
+	Votes           []BootstrapVote `json:"votes,omitempty"`
+	Tried           uint32          `json:"tried,omitempty"`
+	TriedGeneration uint16          `json:"tried_generation,omitempty"`
 	// Reserved is the latest lifetime whose range of generations some group has entered early (see numbers.go). It is
 	// zero unless it is later than the record's own lifetime.
 	Reserved Lifetime `json:"reserved,omitzero"`
@@ -55,9 +55,9 @@ type InstanceRecord struct {
 // IsBlank reports whether the owner of r may have forgotten what it has confirmed (see package bootstrap).
 func IsBlank(r *InstanceRecord) bool { return r.Instance == 0 || r.Owner.Copied }
 
-// FoundVote is a vote for a proposed lifetime of the cluster. Like a Paxos promise, it binds the voter: the voter takes
-// part in no earlier lifetime unless the proposer reports that it has withdrawn the proposal.
-type FoundVote struct {
+// BootstrapVote is a vote for a proposed lifetime of the cluster. Like a Paxos promise, it binds the voter: the voter
+// takes part in no earlier lifetime unless the proposer reports that it has withdrawn the proposal.
+type BootstrapVote struct {
 	Instance   uint32  `json:"instance"`
 	Generation uint16  `json:"generation,omitempty"`
 	Proposer   string  `json:"proposer"`
@@ -84,7 +84,7 @@ func (l Lifetime) Before(o Lifetime) bool {
 }
 
 // VotedFor returns the lifetime that a vote is for.
-func VotedFor(v *FoundVote) Lifetime { return NewLifetime(v.Instance, v.Generation) }
+func VotedFor(v *BootstrapVote) Lifetime { return NewLifetime(v.Instance, v.Generation) }
 
 // Current returns the lifetime whose voters r lists.
 func Current(r *InstanceRecord) Lifetime { return NewLifetime(r.Instance, r.Generation) }
@@ -112,7 +112,7 @@ type Voter struct {
 }
 
 // Withdrew reports whether s, the state of the vote's proposer, shows that the proposal can no longer succeed.
-func Withdrew(s *FoundState, v *FoundVote) bool {
+func Withdrew(s *BootstrapState, v *BootstrapVote) bool {
 	r, l := &s.Record, VotedFor(v)
 	started := s.Register == v.Instance && l.Generation == 1 || Current(r) == l
 	return !started && hasTried(r, l) && !HasVote(r, l, v.Proposer)
@@ -120,11 +120,11 @@ func Withdrew(s *FoundState, v *FoundVote) bool {
 
 // HasVote reports whether r contains a vote for the proposer's proposal of l.
 func HasVote(r *InstanceRecord, l Lifetime, proposer string) bool {
-	return slices.ContainsFunc(r.Votes, func(v FoundVote) bool { return VotedFor(&v) == l && v.Proposer == proposer })
+	return slices.ContainsFunc(r.Votes, func(v BootstrapVote) bool { return VotedFor(&v) == l && v.Proposer == proposer })
 }
 
 // lacksVote reports whether v is a vote for a later lifetime that r does not contain.
-func (r *InstanceRecord) lacksVote(v FoundVote) bool {
+func (r *InstanceRecord) lacksVote(v BootstrapVote) bool {
 	return Current(r).Before(VotedFor(&v)) && !HasVote(r, VotedFor(&v), v.Proposer)
 }
 
@@ -192,7 +192,7 @@ func (r *InstanceRecord) Learn(o *InstanceRecord) {
 			r.Votes = append(r.Votes, v)
 		}
 	}
-	slices.SortStableFunc(r.Votes, func(a, b FoundVote) int {
+	slices.SortStableFunc(r.Votes, func(a, b BootstrapVote) int {
 		return cmp.Or(cmp.Compare(a.Instance, b.Instance), cmp.Compare(a.Generation, b.Generation))
 	})
 }
@@ -260,9 +260,9 @@ func MayBeRunning(r *InstanceRecord) bool { return r.Instance != 0 && !r.Closed 
 
 // PossiblyRunning returns the voters of every view from which a cluster may still continue, ignoring instances up to
 // abandoned. A new lifetime may begin only if the voters that do not support it are no quorum in any of these views.
-func PossiblyRunning(r *InstanceRecord, abandoned uint32) (l []FoundVote) {
+func PossiblyRunning(r *InstanceRecord, abandoned uint32) (l []BootstrapVote) {
 	if r.Instance > abandoned && !r.Closed {
-		candidate := FoundVote{Instance: r.Instance, Generation: r.Generation, Voters: r.Voters}
+		candidate := BootstrapVote{Instance: r.Instance, Generation: r.Generation, Voters: r.Voters}
 		l = append(l, candidate)
 		if candidate.Voters = r.Anchor; len(r.Anchor) > 0 {
 			l = append(l, candidate)
@@ -306,9 +306,9 @@ const (
 	MaxVotes = 16
 )
 
-// FoundState is a node's answer to a founder's query. The founder uses it to decide whether it may bootstrap the
+// BootstrapState is a node's answer to a founder's query. The founder uses it to decide whether it may bootstrap the
 // cluster.
-type FoundState struct {
+type BootstrapState struct {
 	// Register is the instance of the node's register, or 0 if it has none.
 	Register uint32 `json:"register"`
 	// QuietMS is the time since the node last heard from a member of any instance, in milliseconds.
@@ -325,11 +325,11 @@ type FoundState struct {
 
 // LatestInstance returns the latest instance that the sender of s knows to have begun. All earlier ones have ended,
 // even if no register of that instance is left.
-func LatestInstance(s *FoundState) uint32 { return max(s.Register, s.Record.Instance) }
+func LatestInstance(s *BootstrapState) uint32 { return max(s.Register, s.Record.Instance) }
 
 // IsQuorum reports whether the voters of v that the function selects are a quorum. Like rules.Quorum, it accepts
 // exactly half of the voters if they include the one with the lowest slot.
-func IsQuorum(v *FoundVote, selected func(name string) bool) bool {
+func IsQuorum(v *BootstrapVote, selected func(name string) bool) bool {
 	count := 0
 	for i := range v.Voters {
 		if selected(v.Voters[i].Name) {

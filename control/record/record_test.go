@@ -15,7 +15,7 @@ func TestForbidsEarlierInstances(t *testing.T) {
 		{"nothing", InstanceRecord{}, nil},
 		{"instance 3", InstanceRecord{Instance: 3}, []uint32{1, 2}},
 		{"a closed instance 3", InstanceRecord{Instance: 3, Closed: true}, []uint32{1, 2}},
-		{"votes for instances 2 and 4", InstanceRecord{Instance: 1, Votes: []FoundVote{{Instance: 2}, {Instance: 4}}}, []uint32{1, 2, 3}},
+		{"votes for instances 2 and 4", InstanceRecord{Instance: 1, Votes: []BootstrapVote{{Instance: 2}, {Instance: 4}}}, []uint32{1, 2, 3}},
 	} {
 		var forbidden []uint32
 		for i := uint32(1); i <= 4; i++ {

@@ -1,5 +1,5 @@
 // Package rules specifies the behavior of Rollcall's data plane: how it handles each frame, each heartbeat round and
-// each command from the daemon. The BPF program in bpf/ implements the same rules in C, and TestDifferential in
+// each operation from the daemon. The BPF program in bpf/ implements the same rules in C, and TestDifferential in
 // dataplane/kernel checks that both react identically to the same packets. The socket data plane and the simulators run
 // this package directly.
 //
@@ -36,19 +36,20 @@
 //
 //   - Register.Receive handles a request and rewrites it into the reply.
 //   - Tally.Receive handles that reply on the node that sent the request.
-//   - Tally.Beat runs one round on the leader. It evaluates the previous rounds, casts the leader's vote and returns
-//     the next heartbeat.
+//   - Tally.Heartbeat runs one round on the leader. It evaluates the previous rounds, casts the leader's vote and
+//     returns the next heartbeat.
 //   - Asking.Retries repeats a heartbeat for members that missed a round, both directly and through other members.
 //   - Register.PassOn relays such a frame.
-//   - Apply executes a Command from the daemon, and Deliver hands a host its own request.
+//   - Apply executes an Operation from the daemon, and Deliver hands a host its own request.
 //
 // Each operation depends only on its arguments, which include the time. An Outcome says what to do with the frame,
 // which counter to increment (Reason), and whether to wake the daemon (Wake).
 //
 // # Correspondence with the BPF program
 //
-// The files register.go, tally.go, sweep.go, round.go, retry.go, relay.go, ping.go and command.go each have a header of
-// the same name below bpf/. If the comment of a struct names a C struct, the two have exactly the same memory layout.
+// The files register.go, tally.go, sweep.go, round.go, retry.go, relay.go, ping.go and operation.go each have a header
+// of the same name below bpf/. If the comment of a struct names a C struct, the two have exactly the same memory
+// layout.
 //
 // docs/internals/protocol.md defines the numbered lease rules, and docs/guarantees.md defines the guarantees (G1,
 // G2 and so on).

@@ -6,7 +6,7 @@ package rules
 // AnswerFrozen rewrites a request to the paused VM in the given slot into its host's reply. It returns false if the
 // frame is for another slot or has no such reply. In particular, a host cannot accept leadership for a VM.
 func (f *Frame) AnswerFrozen(slot uint16) bool {
-	kind := map[Kind]Kind{KindBeat: KindEcho, KindPrepare: KindPromise, KindProbe: KindAnswer}[f.Kind]
+	kind := map[Kind]Kind{KindHeartbeat: KindReply, KindPrepare: KindPromise, KindProbe: KindAnswer}[f.Kind]
 	if kind == 0 || f.To != slot && f.To != ToAll {
 		return false
 	}
@@ -20,9 +20,9 @@ func (f *Frame) AnswerFrozen(slot uint16) bool {
 func (t *Tally) recordPausedReply(now Time, f *Frame, h *Heard) Outcome {
 	stale := f.Ballot != t.Ballot || f.Round > t.Round || f.Round <= max(h.Round, h.Entered)
 	switch leads := t.Ballot != 0 && t.Preparing == 0; {
-	case f.Kind == KindEcho && stale:
+	case f.Kind == KindReply && stale:
 		return Outcome{Reason: ReasonStale}
-	case f.Kind == KindEcho:
+	case f.Kind == KindReply:
 		h.Entered, h.InTime = f.Round, 0
 		t.Frozen.Set(f.From)
 	case leads: // A leader probes only nodes that are about to become voters.

@@ -10,7 +10,7 @@ func TestPausedVMStaysWhileHostReplies(t *testing.T) {
 	now := Time(1e9)
 	round := func(hostReplies, runs bool) Frame {
 		t.Helper()
-		f, _, _, sent := a.Beat(now, r, nil)
+		f, _, _, sent := a.Heartbeat(now, r, nil)
 		if !sent {
 			t.Fatalf("no heartbeat after round %d", a.Round)
 		}
@@ -48,8 +48,8 @@ func TestPausedVMStaysWhileHostReplies(t *testing.T) {
 	for range 7 {
 		round(false, false)
 	}
-	if a.Fallen != Of(2) {
-		t.Errorf("after the host stopped replying, the failed members are %v", a.Fallen)
+	if a.Failed != Of(2) {
+		t.Errorf("after the host stopped replying, the failed members are %v", a.Failed)
 	}
 }
 
@@ -58,7 +58,7 @@ func TestFrozenHasNoVote(t *testing.T) {
 	for _, preparing := range []bool{false, true} {
 		a := newTally(preparing)
 		for s := range uint16(5) {
-			f := Frame{Kind: KindBeat, To: ToAll, Ballot: testBallot, Round: 50, Sent: 9500}
+			f := Frame{Kind: KindHeartbeat, To: ToAll, Ballot: testBallot, Round: 50, Sent: 9500}
 			if preparing {
 				f.Kind = KindPrepare
 			}
@@ -78,9 +78,9 @@ func TestFrozenHasNoVote(t *testing.T) {
 func TestInvalidFrozenRepliesAreRejected(t *testing.T) {
 	a := newTally(false)
 	for what, f := range map[string]Frame{
-		"reply to another ballot":              {Kind: KindEcho, From: 1, Ballot: testBallot + 1, Round: 50, Sent: 9500},
-		"reply to a round that was never sent": {Kind: KindEcho, From: 1, Ballot: testBallot, Round: 51, Sent: 9500},
-		"duplicate reply":                      {Kind: KindEcho, From: 2, Ballot: testBallot, Round: 50, Sent: 9500},
+		"reply to another ballot":              {Kind: KindReply, From: 1, Ballot: testBallot + 1, Round: 50, Sent: 9500},
+		"reply to a round that was never sent": {Kind: KindReply, From: 1, Ballot: testBallot, Round: 51, Sent: 9500},
+		"duplicate reply":                      {Kind: KindReply, From: 2, Ballot: testBallot, Round: 50, Sent: 9500},
 		"reply to a leader's probe":            {Kind: KindAnswer, From: 1, Ballot: testBallot, Sent: 9500},
 		"reply from an empty slot":             {Kind: KindAnswer, From: 5, Ballot: testBallot, Sent: 9500},
 		"promise to an elected leader":         {Kind: KindPromise, From: 1, Ballot: testBallot, Sent: 9500},
@@ -91,7 +91,7 @@ func TestInvalidFrozenRepliesAreRejected(t *testing.T) {
 			t.Errorf("%s: %v, %+v", what, o.Reason, a.Heard[1])
 		}
 	}
-	for _, f := range []Frame{{Kind: KindHandOver, To: 1}, {Kind: KindEcho, To: 1}, {Kind: KindBeat, To: 2}} {
+	for _, f := range []Frame{{Kind: KindHandOver, To: 1}, {Kind: KindReply, To: 1}, {Kind: KindHeartbeat, To: 2}} {
 		if f.AnswerFrozen(1) {
 			t.Errorf("%+v was answered", f)
 		}

@@ -6,7 +6,7 @@ import "testing"
 // contain the host's previous incarnation.
 func TestJoinSetsMinimumEpoch(t *testing.T) {
 	r := &Register{Incarnation: 7}
-	if r.Apply(&Command{Kind: CommandJoin, Cluster: 5, Instance: 2, Slot: 1, Seq: 9}); r.Epoch != 9 {
+	if r.Apply(&Operation{Kind: OperationJoin, Cluster: 5, Instance: 2, Slot: 1, Seq: 9}); r.Epoch != 9 {
 		t.Errorf("joined with minimum epoch 9, but the register has epoch %d", r.Epoch)
 	}
 }

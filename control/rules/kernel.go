@@ -10,7 +10,7 @@ type Kernel struct {
 	Tallies   [Levels]*Tally
 	Relays    [Levels]*Relays
 	Wakes     Wakes        // the pending reasons to wake the daemon
-	Told      [Places]Time // the BeatAt after which WakeSilent was last raised, by place
+	Told      [Places]Time // the HeartbeatAt after which WakeSilent was last raised, by place
 }
 
 // NewKernel returns a Kernel for a host that takes part in the given number of levels.
@@ -128,16 +128,16 @@ func (k *Kernel) Ask(now Time, o *Outgoing) (others Bitmap) {
 	return others
 }
 
-// Beat returns the next heartbeat of a level and its destinations, if one is due or was requested. The leader's own
-// register has already received it.
-func (k *Kernel) Beat(now Time, level uint8) (o Outgoing, sent bool) {
+// Heartbeat returns the next heartbeat of a level and its destinations, if one is due or was requested. The leader's
+// own register has already received it.
+func (k *Kernel) Heartbeat(now Time, level uint8) (o Outgoing, sent bool) {
 	o.Place = SeatAt(level)
 	r, upper := k.Registers[o.Place], new(Register)
 	if level+1 < Levels && k.Registers[LeaderAt(level+1)] != nil {
 		upper = k.Registers[LeaderAt(level+1)]
 	}
 	var wake Wake
-	o.Frame, o.To, wake, sent = k.Tallies[level].Beat(now, r, upper)
+	o.Frame, o.To, wake, sent = k.Tallies[level].Heartbeat(now, r, upper)
 	k.Wakes[o.Place] |= wake
 	o.To.Clear(r.Slot) // The leader has already voted.
 	return o, sent
@@ -154,11 +154,11 @@ func (k *Kernel) Due() Time {
 	return at
 }
 
-// Apply executes one command. It does not send the heartbeats that become due as a result, so the caller must call
+// Apply executes one operation. It does not send the heartbeats that become due as a result, so the caller must call
 // Beat.
-func (k *Kernel) Apply(c *Command) {
+func (k *Kernel) Apply(c *Operation) {
 	p := c.Place()
-	if c.Kind == CommandVacate {
+	if c.Kind == OperationVacate {
 		k.Told[p] = 0
 	}
 	Apply(c, k.Registers[p], k.Tallies[p.Level()])
@@ -173,8 +173,8 @@ func (k *Kernel) Name(level uint8, r *Roster) {
 	for slot := range members {
 		members[slot].Expected, members[slot].Name = 0, [64]byte{}
 	}
-	for i := range r.Seats {
-		seat := &r.Seats[i]
+	for i := range r.Entries {
+		seat := &r.Entries[i]
 		m := &members[seat.Slot]
 		m.Expected = seat.Incarnation
 		copy(m.Name[:], seat.Name)
@@ -185,7 +185,7 @@ func (k *Kernel) Name(level uint8, r *Roster) {
 func (k *Kernel) Stamp(now Time, health uint32) {
 	for _, r := range k.Registers {
 		if r != nil {
-			r.AgentAt, r.Health = now, health
+			r.DaemonAt, r.Health = now, health
 		}
 	}
 }
@@ -202,17 +202,17 @@ func (k *Kernel) SilentAt() Time {
 
 func (k *Kernel) silentAt(p int) Time {
 	r := k.Registers[p]
-	if r == nil || !r.Serves() || r.BeatAt == 0 || r.BeatAt == k.Told[p] {
+	if r == nil || !r.Serves() || r.HeartbeatAt == 0 || r.HeartbeatAt == k.Told[p] {
 		return MaxTime
 	}
-	return r.BeatAt.Add(r.SilentAfter())
+	return r.HeartbeatAt.Add(r.SilentAfter())
 }
 
 // TellSilence raises WakeSilent for each place whose leader has become silent.
 func (k *Kernel) TellSilence(now Time) {
 	for p, r := range k.Registers {
 		if now >= k.silentAt(p) {
-			k.Told[p] = r.BeatAt
+			k.Told[p] = r.HeartbeatAt
 			k.Wakes[p] |= WakeSilent
 		}
 	}

@@ -14,14 +14,14 @@ import "time"
 func (r *Register) recordTiming(now Time, f *Frame) {
 	a := &f.Ask
 	r.SilenceUS = 0
-	if r.BeatAt != 0 {
-		r.SilenceUS = clampUS(now.Since(r.BeatAt))
+	if r.HeartbeatAt != 0 {
+		r.SilenceUS = clampUS(now.Since(r.HeartbeatAt))
 	}
-	if f.Ballot != r.BeatBallot {
-		r.Echoed = [2]Echoed{}
+	if f.Ballot != r.HeartbeatBallot {
+		r.Replied = [2]Replied{}
 		r.resetRails(f.Round)
 	}
-	r.BeatBallot, r.BeatRound, r.BeatAt, r.Key = f.Ballot, f.Round, now, f.Key
+	r.HeartbeatBallot, r.HeartbeatRound, r.HeartbeatAt, r.Key = f.Ballot, f.Round, now, f.Key
 	r.newByRail(f)
 	r.IntervalUS, r.LeaseUS, r.Rounds = a.IntervalUS, a.LeaseUS, uint32(a.Rounds)
 	r.Heard = a.Heard1.Or(a.Heard2)
@@ -40,10 +40,10 @@ func (r *Register) recordTiming(now Time, f *Frame) {
 	if r.State == RegisterMember && r.knowsDecided(f) {
 		at := Time(0)
 		if a.Heard1.Has(r.Slot) {
-			at = r.echoedAt(f.Round - 1)
+			at = r.repliedAt(f.Round - 1)
 		}
 		if at == 0 && a.Heard2.Has(r.Slot) {
-			at = r.echoedAt(f.Round - 2)
+			at = r.repliedAt(f.Round - 2)
 		}
 		if until := at + Time(a.LeaseUS)*1000; at != 0 && r.LeaseUntil < until {
 			r.LeaseUntil = until
@@ -52,8 +52,8 @@ func (r *Register) recordTiming(now Time, f *Frame) {
 			r.UpperUntil = at + Time(a.UpperUS)*1000
 		}
 	}
-	r.Echoed[1] = r.Echoed[0]
-	r.Echoed[0] = Echoed{Round: f.Round, At: now}
+	r.Replied[1] = r.Replied[0]
+	r.Replied[0] = Replied{Round: f.Round, At: now}
 }
 
 // hasOutdatedEpoch reports whether a heartbeat's epoch must be ignored because it is lower than the register's. This
@@ -75,8 +75,8 @@ func (r *Register) knowsDecided(f *Frame) bool {
 	return continues && c.Seq >= a.Committed && c.Ballot.Generation() == f.Ballot.Generation()
 }
 
-func (r *Register) echoedAt(round uint64) Time {
-	for _, e := range r.Echoed {
+func (r *Register) repliedAt(round uint64) Time {
+	for _, e := range r.Replied {
 		if e.Round == round {
 			return e.At
 		}
@@ -132,5 +132,5 @@ func LeaseEnded(now, calmUntil, at Time, length time.Duration) bool {
 
 // memberLeaseEnded applies LeaseEnded to the member in the given slot.
 func (t *Tally) memberLeaseEnded(now Time, slot uint16) bool {
-	return LeaseEnded(now, t.CalmUntil, t.Heard[slot].EchoAt, time.Duration(t.LeaseUS)*time.Microsecond)
+	return LeaseEnded(now, t.CalmUntil, t.Heard[slot].ReplyAt, time.Duration(t.LeaseUS)*time.Microsecond)
 }

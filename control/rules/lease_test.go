@@ -40,13 +40,13 @@ func TestHigherPromisesExtendNoLease(t *testing.T) {
 	a := newTally(false)
 	a.Committed = a.Seq
 	for from := range uint16(3) {
-		f := reply(KindEcho, from, 50)
+		f := reply(KindReply, from, 50)
 		if from > 0 {
 			f.Reply.Promised++
 		}
 		a.Receive(10_000, f)
 	}
-	last, before := a.echoedInTime()
+	last, before := a.repliedInTime()
 	if heard1, heard2 := a.leasesToExtend(0, last, before); !heard1.Empty() || !heard2.Empty() {
 		t.Errorf("the leases of %v and %v were extended by a quorum that has promised another leader", heard1, heard2)
 	}
@@ -59,10 +59,10 @@ func TestHigherPromisesExtendNoLease(t *testing.T) {
 // join.
 func TestUpperLeaseStartsAtMinimumEpoch(t *testing.T) {
 	r := Register{Incarnation: 7}
-	r.Apply(&Command{Kind: CommandJoin, Cluster: 5, Instance: 2, Group: 3, Slot: 1, Seq: 5})
-	r.Apply(&Command{Kind: CommandHold, Rosters: [HeldRosters]uint64{9}})
+	r.Apply(&Operation{Kind: OperationJoin, Cluster: 5, Instance: 2, Group: 3, Slot: 1, Seq: 5})
+	r.Apply(&Operation{Kind: OperationHold, Rosters: [HeldRosters]uint64{9}})
 	for round, epoch := range []uint64{4, 4, 4, 5, 6} {
-		f := request(KindBeat, NewBallot(1, 1, 0), uint64(round+1))
+		f := request(KindHeartbeat, NewBallot(1, 1, 0), uint64(round+1))
 		f.Ask.Epoch, f.Ask.UpperUS, f.Ask.Heard1 = epoch, 7000, Of(r.Slot)
 		r.Receive(Time(round+1)*Time(time.Millisecond), f)
 		if trusts := r.UpperUntil != 0; trusts != (epoch >= 5) || r.Epoch != max(epoch, 5) {
@@ -88,7 +88,7 @@ func TestLaggingRegisterGetsNoLease(t *testing.T) {
 	} {
 		r := member()
 		for round := uint64(1); round < 4; round++ {
-			f := request(KindBeat, c.ballot, round)
+			f := request(KindHeartbeat, c.ballot, round)
 			f.Ask.Seq, f.Ask.Committed, f.Ask.UpperUS, f.Ask.Heard1 = max(6, c.decided), c.decided, 7000, Of(r.Slot)
 			f.Ask.Roster++
 			r.Receive(Time(round)*Time(time.Millisecond), f)

@@ -17,14 +17,14 @@ const noRail = RailsMax
 // resetRails is called for the first heartbeat of a ballot, whose round numbers start over. It marks every rail as
 // having missed no round.
 func (r *Register) resetRails(round uint64) {
-	for i := range r.BeatRails {
-		r.BeatRails[i] = round - 1
+	for i := range r.HeartbeatRails {
+		r.HeartbeatRails[i] = round - 1
 	}
 }
 
 // newByRail records that the latest heartbeat arrived on f's rail, and reports whether it is the first copy on that
 // rail.
-func (r *Register) newByRail(f *Frame) bool { return newByRail(&r.BeatRails, f) }
+func (r *Register) newByRail(f *Frame) bool { return newByRail(&r.HeartbeatRails, f) }
 
 // newByRail records that a reply arrived on f's rail, and reports whether its round is the highest so far on that rail.
 func (h *Heard) newByRail(f *Frame) bool { return newByRail(&h.Rails, f) }

@@ -36,8 +36,8 @@ type Commit struct {
 	Members Bitmap `layout:"Members"`
 }
 
-// Echoed records the round and the send time of a heartbeat reply.
-type Echoed struct {
+// Replied records the round and the send time of a heartbeat reply.
+type Replied struct {
 	Round uint64 `layout:"Round"`
 	At    Time   `layout:"At"`
 }
@@ -74,11 +74,11 @@ type Register struct {
 	Epoch       uint64 `layout:"Epoch"`       // the cluster's epoch according to the last heartbeat
 	EpochDigest uint64 `layout:"EpochDigest"` // the digest of that epoch; 0 if unknown
 
-	BeatBallot Ballot           `layout:"BeatBallot"` // the ballot of the last accepted heartbeat
-	BeatRound  uint64           `layout:"BeatRound"`
-	BeatAt     Time             `layout:"BeatAt"`    // the arrival time of that heartbeat; zero before the first
-	BeatRails  [RailsMax]uint64 `layout:"BeatRails"` // the last round that arrived on each rail
-	Echoed     [2]Echoed        `layout:"Echoed"`    // the last two replies under BeatBallot, newest first
+	HeartbeatBallot Ballot           `layout:"BeatBallot"` // the ballot of the last accepted heartbeat
+	HeartbeatRound  uint64           `layout:"BeatRound"`
+	HeartbeatAt     Time             `layout:"BeatAt"`    // the arrival time of that heartbeat; zero before the first
+	HeartbeatRails  [RailsMax]uint64 `layout:"BeatRails"` // the last round that arrived on each rail
+	Replied         [2]Replied       `layout:"Echoed"`    // the last two replies under HeartbeatBallot, newest first
 	// LeaseUntil is when the lease ends. It counts from a reply that the leader has acknowledged, so it passes before a
 	// view without this node is decided (G4).
 	LeaseUntil Time   `layout:"LeaseUntil"`
@@ -95,8 +95,8 @@ type Register struct {
 	Away       uint32 `layout:"Away"`      // 1 if the leader resigned with the last heartbeat (FlagAway)
 	Frozen     uint32 `layout:"Frozen"`    // 1 if the members in Stale but not in Heard are frozen (FlagFrozen)
 
-	AgentAt Time   `layout:"AgentAt"` // the daemon's last liveness stamp; only the daemon writes it
-	Health  uint32 `layout:"Health"`  // the value from DaemonHealth; only the daemon writes it
+	DaemonAt Time   `layout:"AgentAt"` // the daemon's last liveness stamp; only the daemon writes it
+	Health   uint32 `layout:"Health"`  // the value from DaemonHealth; only the daemon writes it
 
 	Orphaned uint32 `layout:"Orphaned"` // 1 if the daemon had exited when the last frame arrived; the data plane sets it
 }
@@ -139,7 +139,7 @@ func (r *Register) Receive(now Time, f *Frame) Outcome {
 		return o
 	}
 	switch f.Kind {
-	case KindBeat:
+	case KindHeartbeat:
 		return r.handleHeartbeat(now, f)
 	case KindPrepare:
 		return r.handlePrepare(now, f)
@@ -181,22 +181,22 @@ func (r *Register) addressed(f *Frame) (Outcome, bool) {
 // old or the new value of Accepted.
 func (r *Register) handleHeartbeat(now Time, f *Frame) Outcome {
 	if f.Ballot < r.Promised {
-		r.reply(now, f, KindEcho)
+		r.reply(now, f, KindReply)
 		return Outcome{Reply: true, Reason: ReasonOldBallot}
 	}
-	if f.Ballot == r.BeatBallot && f.Round <= r.BeatRound {
+	if f.Ballot == r.HeartbeatBallot && f.Round <= r.HeartbeatRound {
 		// The first reply may have been lost.
-		repeated := f.Round == r.BeatRound && r.State != RegisterOut
+		repeated := f.Round == r.HeartbeatRound && r.State != RegisterOut
 		if repeated && (r.newByRail(f) || f.To == r.Slot) {
-			r.reply(now, f, KindEcho)
-			return Outcome{Reply: true, Reason: ReasonBeatRepeated}
+			r.reply(now, f, KindReply)
+			return Outcome{Reply: true, Reason: ReasonHeartbeatRepeated}
 		}
 		return Outcome{Reason: ReasonOldRound}
 	}
 	if r.State == RegisterOut {
 		return Outcome{Reason: ReasonOut}
 	}
-	o := Outcome{Reply: true, Reason: ReasonBeatTaken}
+	o := Outcome{Reply: true, Reason: ReasonHeartbeatTaken}
 	a := &f.Ask
 	known := r.Committed
 	r.Promised = f.Ballot
@@ -235,7 +235,7 @@ func (r *Register) handleHeartbeat(now Time, f *Frame) Outcome {
 	if r.Away != 0 {
 		o.Wake |= WakeAway
 	}
-	r.reply(now, f, KindEcho)
+	r.reply(now, f, KindReply)
 	return o
 }
 
@@ -288,16 +288,16 @@ func (r *Register) handlePrepare(now Time, f *Frame) Outcome {
 // names the ballot that this register has promised, or the ballot whose final heartbeat was the last one that this
 // register received.
 func (r *Register) refuses(now Time, f *Frame) bool {
-	succeedsLeader := f.Ask.Prior == r.Promised || r.Away != 0 && f.Ask.Prior == r.BeatBallot
+	succeedsLeader := f.Ask.Prior == r.Promised || r.Away != 0 && f.Ask.Prior == r.HeartbeatBallot
 	if f.Flags&FlagHandOver != 0 && succeedsLeader {
 		return false
 	}
-	return r.BeatAt != 0 && now.Since(r.BeatAt) < r.Calm()
+	return r.HeartbeatAt != 0 && now.Since(r.HeartbeatAt) < r.Calm()
 }
 
 // Leader returns the slot of the leader that sent the last heartbeat. The result is meaningless before the first
 // heartbeat.
-func (r *Register) Leader() uint16 { return r.BeatBallot.Slot() }
+func (r *Register) Leader() uint16 { return r.HeartbeatBallot.Slot() }
 
 // Interval returns the heartbeat interval, as given in the last heartbeat.
 func (r *Register) Interval() time.Duration {
@@ -327,7 +327,7 @@ func (r *Register) reply(now Time, f *Frame, kind Kind) {
 		Committed:   r.decidedSeq(),
 		Roster:      r.Rosters[0],
 		SilenceUS:   r.SilenceUS,
-		AgentAgeMS:  r.silentMS(now),
+		DaemonAgeMS: r.silentMS(now),
 		Health:      r.health(),
 		WireMin:     WireVersion,
 		WireMax:     WireVersion,
@@ -353,13 +353,13 @@ func (r *Register) health() uint16 {
 	return h
 }
 
-// AgentAgeMS returns the age of the daemon's last stamp in milliseconds, or NoAgent if there is none.
-func (r *Register) AgentAgeMS(now Time) uint32 {
-	if r.AgentAt == 0 {
-		return NoAgent
+// DaemonAgeMS returns the age of the daemon's last stamp in milliseconds, or NoDaemon if there is none.
+func (r *Register) DaemonAgeMS(now Time) uint32 {
+	if r.DaemonAt == 0 {
+		return NoDaemon
 	}
-	age := now.Since(r.AgentAt) / time.Millisecond
-	return uint32(min(max(age, 0), time.Duration(NoAgent-1)))
+	age := now.Since(r.DaemonAt) / time.Millisecond
+	return uint32(min(max(age, 0), time.Duration(NoDaemon-1)))
 }
 
 // DaemonHealth packs the value of Register.Health. The low 16 bits are the health flags for replies. The high 16 bits
@@ -371,7 +371,7 @@ func DaemonHealth(health uint16, maxSleep time.Duration) uint32 {
 // silentMS returns the number of milliseconds by which the daemon has overslept its announced maximum sleep.
 func (r *Register) silentMS(now Time) uint32 {
 	maxSleep := r.Health >> 16
-	return max(r.AgentAgeMS(now), maxSleep) - maxSleep
+	return max(r.DaemonAgeMS(now), maxSleep) - maxSleep
 }
 
 // WireVersion is the version of the frame format that this code uses.

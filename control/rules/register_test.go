@@ -44,10 +44,10 @@ func TestRegisterIgnoresMisaddressedFrames(t *testing.T) {
 		{"another level", func(r *Register, f *Frame) { f.Level++ }, ReasonNotMember, 0},
 		{"another group", func(r *Register, f *Frame) { f.Group++ }, ReasonNotMember, 0},
 		{"another slot", func(r *Register, f *Frame) { f.To = 2 }, ReasonBadSlot, 0},
-		{"a reply", func(r *Register, f *Frame) { f.Kind = KindEcho }, ReasonBadKind, 0},
+		{"a reply", func(r *Register, f *Frame) { f.Kind = KindReply }, ReasonBadKind, 0},
 		{"an unknown kind", func(r *Register, f *Frame) { f.Kind = 99 }, ReasonBadKind, 0},
 	} {
-		r, f := member(), request(KindBeat, NewBallot(1, 1, 0), 1)
+		r, f := member(), request(KindHeartbeat, NewBallot(1, 1, 0), 1)
 		c.modify(r, f)
 		before, sent := *r, *f
 		o := r.Receive(100, f)
@@ -58,9 +58,9 @@ func TestRegisterIgnoresMisaddressedFrames(t *testing.T) {
 			t.Errorf("%s: Receive modified the register or the frame", c.name)
 		}
 	}
-	r, f := member(), request(KindBeat, NewBallot(1, 1, 0), 1)
+	r, f := member(), request(KindHeartbeat, NewBallot(1, 1, 0), 1)
 	f.To = ToAll
-	if o := r.Receive(100, f); o.Reason != ReasonBeatTaken {
+	if o := r.Receive(100, f); o.Reason != ReasonHeartbeatTaken {
 		t.Errorf("to all: %v", o.Reason)
 	}
 }
@@ -76,7 +76,7 @@ func TestRegisterNeverMovesBackward(t *testing.T) {
 		})
 		for range rapid.IntRange(1, 60).Draw(t, "frames") {
 			now += Time(rapid.Uint64Range(0, 4_000_000).Draw(t, "pause"))
-			kind := rapid.SampledFrom([]Kind{KindBeat, KindBeat, KindBeat, KindPrepare, KindProbe, KindHandOver}).Draw(t, "kind")
+			kind := rapid.SampledFrom([]Kind{KindHeartbeat, KindHeartbeat, KindHeartbeat, KindPrepare, KindProbe, KindHandOver}).Draw(t, "kind")
 			f := request(kind, NewBallot(1, rapid.Uint32Range(0, 4).Draw(t, "term"), rapid.Uint16Range(0, 2).Draw(t, "leader")),
 				rapid.Uint64Range(1, 8).Draw(t, "round"))
 			f.Ask.Seq = rapid.Uint64Range(3, 9).Draw(t, "seq")
@@ -109,13 +109,13 @@ func TestRegisterNeverMovesBackward(t *testing.T) {
 			learned := before // The register applies the heartbeat's decision before it votes.
 			learned.learnDecided(&sent)
 			same := *b
-			if same.Old = a.Old; o.Reason == ReasonBeatTaken && b.Old != sent.Ask.Old && b.Seq == sent.Ask.Seq && b.Ballot == sent.Ballot {
+			if same.Old = a.Old; o.Reason == ReasonHeartbeatTaken && b.Old != sent.Ask.Old && b.Seq == sent.Ask.Seq && b.Ballot == sent.Ballot {
 				t.Fatalf("the register's anchor is %v, but the heartbeat's is %v", b.Old, sent.Ask.Old)
 			}
-			if same != *a && (kind != KindBeat || !before.Holds(sent.Ask.Roster) && !learned.staysIn(&sent)) {
+			if same != *a && (kind != KindHeartbeat || !before.Holds(sent.Ask.Roster) && !learned.staysIn(&sent)) {
 				t.Fatalf("a frame of kind %v with roster %d changed the accepted proposal", kind, sent.Ask.Roster)
 			}
-			if kind != KindBeat {
+			if kind != KindHeartbeat {
 				before.Promised = r.Promised
 				if before != *r {
 					t.Fatalf("kind %d changed more than a promise:\n%+v\n%+v", kind, before, *r)
@@ -147,22 +147,22 @@ func TestRegisterHandlesHeartbeats(t *testing.T) {
 	first, second := NewBallot(1, 1, 0), NewBallot(1, 2, 2)
 	unchanged := func(r *Register) bool { return r.Accepted.Seq == 5 && r.Committed.Seq == 5 }
 	for _, c := range []struct {
-		name   string
-		before func(r *Register)
-		beat   func(f *Frame)
-		want   Reason
-		wake   Wake
-		check  func(r *Register) bool
+		name      string
+		before    func(r *Register)
+		heartbeat func(f *Frame)
+		want      Reason
+		wake      Wake
+		check     func(r *Register) bool
 	}{
 		{"the next view is accepted, not committed", nil,
 			func(f *Frame) { f.Ask.Seq, f.Ask.New = 6, Of(0, 1) },
-			ReasonBeatTaken, 0, func(r *Register) bool { return r.Accepted.Seq == 6 && r.Committed.Seq == 5 }},
+			ReasonHeartbeatTaken, 0, func(r *Register) bool { return r.Accepted.Seq == 6 && r.Committed.Seq == 5 }},
 		{"the view is committed when the leader announces it", nil,
 			func(f *Frame) { f.Ask.Seq, f.Ask.Committed, f.Ask.New = 6, 6, Of(0, 1) },
-			ReasonBeatTaken, WakeCommitted, func(r *Register) bool { return r.Committed.Seq == 6 && r.Committed.Members == Of(0, 1) }},
+			ReasonHeartbeatTaken, WakeCommitted, func(r *Register) bool { return r.Committed.Seq == 6 && r.Committed.Members == Of(0, 1) }},
 		{"unknown roster, next view includes this member: vote", nil,
 			func(f *Frame) { f.Ask.Seq, f.Ask.Roster, f.Ask.Committed = 6, 8, 6 },
-			ReasonBeatTaken, WakeRoster | WakeCommitted, func(r *Register) bool { return r.Accepted.Seq == 6 && r.Committed.Seq == 6 }},
+			ReasonHeartbeatTaken, WakeRoster | WakeCommitted, func(r *Register) bool { return r.Accepted.Seq == 6 && r.Committed.Seq == 6 }},
 		{"unknown roster, view excludes this member: no vote", nil,
 			func(f *Frame) { f.Ask.Seq, f.Ask.Roster, f.Ask.New = 6, 8, Of(0, 2) }, ReasonRosterMissing, WakeRoster, unchanged},
 		{"unknown roster, later view in which the slot may be reassigned: no vote", nil,
@@ -173,7 +173,7 @@ func TestRegisterHandlesHeartbeats(t *testing.T) {
 			func(f *Frame) { f.Level, f.Ask.Seq, f.Ask.Roster = 1, 6, 8 }, ReasonRosterMissing, WakeRoster, unchanged},
 		{"the previous view is committed from the proposal's old members", func(r *Register) { r.Committed.Seq = 4 },
 			func(f *Frame) { f.Ask.Seq, f.Ask.Committed, f.Ask.Old, f.Ask.New = 6, 5, Of(0, 1, 2), Of(0, 1) },
-			ReasonBeatTaken, WakeCommitted, func(r *Register) bool { return r.Committed.Seq == 5 && r.Committed.Members == Of(0, 1, 2) }},
+			ReasonHeartbeatTaken, WakeCommitted, func(r *Register) bool { return r.Committed.Seq == 5 && r.Committed.Members == Of(0, 1, 2) }},
 		{"the commit does not advance beyond the accepted proposal", func(r *Register) { r.Committed.Seq = 4 },
 			func(f *Frame) { f.Ask.Seq, f.Ask.Roster, f.Ask.Committed = 7, 8, 6 },
 			ReasonRosterMissing, WakeRoster | WakeCommitted, func(r *Register) bool { return r.Committed.Seq == 5 }},
@@ -184,28 +184,28 @@ func TestRegisterHandlesHeartbeats(t *testing.T) {
 			}},
 		{"a new leader proposes the same view again", nil,
 			func(f *Frame) { f.Ballot = second },
-			ReasonBeatTaken, 0, func(r *Register) bool {
-				return r.Promised == second && r.Accepted.Ballot == second && r.BeatBallot == second
+			ReasonHeartbeatTaken, 0, func(r *Register) bool {
+				return r.Promised == second && r.Accepted.Ballot == second && r.HeartbeatBallot == second
 			}},
 		{"a deposed leader gets a reply but no vote", func(r *Register) { r.Promised = second },
 			func(f *Frame) { f.Ask.Seq = 6 },
-			ReasonOldBallot, 0, func(r *Register) bool { return r.Accepted.Seq == 5 && r.BeatAt == 0 }},
-		{"a duplicate round", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[0] = first, 3, 3 },
+			ReasonOldBallot, 0, func(r *Register) bool { return r.Accepted.Seq == 5 && r.HeartbeatAt == 0 }},
+		{"a duplicate round", func(r *Register) { r.HeartbeatBallot, r.HeartbeatRound, r.HeartbeatRails[0] = first, 3, 3 },
 			func(f *Frame) { f.To, f.Ask.Seq = ToAll, 6 },
 			ReasonOldRound, 0, func(r *Register) bool { return r.Accepted.Seq == 5 }},
-		{"the same round on another rail", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[0] = first, 3, 3 },
+		{"the same round on another rail", func(r *Register) { r.HeartbeatBallot, r.HeartbeatRound, r.HeartbeatRails[0] = first, 3, 3 },
 			func(f *Frame) { f.To, f.Ask.Seq, f.Rail = ToAll, 6, 1 },
-			ReasonBeatRepeated, 0, func(r *Register) bool { return r.Accepted.Seq == 5 && r.BeatAt == 0 && r.BeatRails[1] == 3 }},
-		{"a duplicate round on another rail", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[1] = first, 3, 3 },
+			ReasonHeartbeatRepeated, 0, func(r *Register) bool { return r.Accepted.Seq == 5 && r.HeartbeatAt == 0 && r.HeartbeatRails[1] == 3 }},
+		{"a duplicate round on another rail", func(r *Register) { r.HeartbeatBallot, r.HeartbeatRound, r.HeartbeatRails[1] = first, 3, 3 },
 			func(f *Frame) { f.To, f.Rail = ToAll, 1 },
-			ReasonOldRound, 0, func(r *Register) bool { return r.BeatAt == 0 }},
-		{"an older round on another rail", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[0] = first, 4, 4 },
+			ReasonOldRound, 0, func(r *Register) bool { return r.HeartbeatAt == 0 }},
+		{"an older round on another rail", func(r *Register) { r.HeartbeatBallot, r.HeartbeatRound, r.HeartbeatRails[0] = first, 4, 4 },
 			func(f *Frame) { f.To, f.Rail = ToAll, 1 },
-			ReasonOldRound, 0, func(r *Register) bool { return r.BeatRails[1] == 0 }},
-		{"a retry of the same round for this slot", func(r *Register) { r.BeatBallot, r.BeatRound, r.BeatRails[0] = first, 3, 3 },
-			nil, ReasonBeatRepeated, 0, func(r *Register) bool { return r.BeatAt == 0 && r.Echoed == [2]Echoed{} }},
-		{"a retry of an older round for this slot", func(r *Register) { r.BeatBallot, r.BeatRound = first, 4 },
-			nil, ReasonOldRound, 0, func(r *Register) bool { return r.BeatAt == 0 }},
+			ReasonOldRound, 0, func(r *Register) bool { return r.HeartbeatRails[1] == 0 }},
+		{"a retry of the same round for this slot", func(r *Register) { r.HeartbeatBallot, r.HeartbeatRound, r.HeartbeatRails[0] = first, 3, 3 },
+			nil, ReasonHeartbeatRepeated, 0, func(r *Register) bool { return r.HeartbeatAt == 0 && r.Replied == [2]Replied{} }},
+		{"a retry of an older round for this slot", func(r *Register) { r.HeartbeatBallot, r.HeartbeatRound = first, 4 },
+			nil, ReasonOldRound, 0, func(r *Register) bool { return r.HeartbeatAt == 0 }},
 		{"removed", func(r *Register) { r.LeaseUntil = MaxTime },
 			func(f *Frame) { f.Ask.Seq, f.Ask.Committed, f.Ask.New = 6, 6, Of(0, 2) },
 			ReasonOut, WakeCommitted | WakeRemoved, func(r *Register) bool { return r.State == RegisterOut && r.LeaseUntil == 0 }},
@@ -215,18 +215,18 @@ func TestRegisterHandlesHeartbeats(t *testing.T) {
 		{"a joiner becomes a member", func(r *Register) {
 			r.State, r.Committed = RegisterJoining, Commit{Ballot: NewBallot(1, 1, 0), Seq: 4, Members: Of(0, 2)}
 		},
-			nil, ReasonBeatTaken, WakeCommitted, func(r *Register) bool { return r.State == RegisterMember }},
+			nil, ReasonHeartbeatTaken, WakeCommitted, func(r *Register) bool { return r.State == RegisterMember }},
 		{"a joiner keeps waiting while the decided view excludes it",
 			func(r *Register) { r.State, r.Accepted, r.Committed = RegisterJoining, Proposal{}, Commit{} },
 			func(f *Frame) { f.Ask.Old, f.Ask.Seq, f.Ask.Committed = Of(0, 2), 6, 5 },
-			ReasonBeatTaken, WakeCommitted, func(r *Register) bool { return r.State == RegisterJoining }},
+			ReasonHeartbeatTaken, WakeCommitted, func(r *Register) bool { return r.State == RegisterJoining }},
 	} {
-		r, f := member(), request(KindBeat, first, 3)
+		r, f := member(), request(KindHeartbeat, first, 3)
 		if c.before != nil {
 			c.before(r)
 		}
-		if c.beat != nil {
-			c.beat(f)
+		if c.heartbeat != nil {
+			c.heartbeat(f)
 		}
 		o := r.Receive(1000, f)
 		if o.Reason != c.want || o.Wake != c.wake || !c.check(r) {
@@ -256,13 +256,13 @@ func TestRegisterRefusesPrepareDuringHoldOff(t *testing.T) {
 		{"the ballot already promised", first, 1, 0, ReasonPromised},
 	} {
 		r := member()
-		r.BeatAt = 100 * ms
+		r.HeartbeatAt = 100 * ms
 		f := request(KindPrepare, c.ballot, 1)
 		if c.prior != 0 {
 			f.Flags, f.Ask.Prior = FlagHandOver, c.prior
 		}
 		accepted := r.Accepted
-		o := r.Receive(r.BeatAt+c.after, f)
+		o := r.Receive(r.HeartbeatAt+c.after, f)
 		if o.Reason != c.want || !o.Reply || f.Kind != KindPromise {
 			t.Errorf("%s: %v", c.name, o.Reason)
 		}
@@ -290,39 +290,39 @@ func TestLeaseStartsAtAcknowledgedReply(t *testing.T) {
 	const ms = Time(time.Millisecond)
 	const length = 3500 * Time(time.Microsecond)
 	b := NewBallot(1, 1, 0)
-	type beat struct {
+	type heartbeat struct {
 		at     Time
 		ballot Ballot
 		round  uint64
 		h1, h2 bool
 	}
 	for _, c := range []struct {
-		name  string
-		beats []beat
-		want  Time
+		name       string
+		heartbeats []heartbeat
+		want       Time
 	}{
-		{"no reply acknowledged", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}}, 0},
-		{"last reply acknowledged", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, true, false}}, 10*ms + length},
-		{"delayed heartbeat", []beat{{10 * ms, b, 1, false, false}, {13 * ms, b, 2, true, false}}, 10*ms + length},
+		{"no reply acknowledged", []heartbeat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}}, 0},
+		{"last reply acknowledged", []heartbeat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, true, false}}, 10*ms + length},
+		{"delayed heartbeat", []heartbeat{{10 * ms, b, 1, false, false}, {13 * ms, b, 2, true, false}}, 10*ms + length},
 		{"second to last reply acknowledged",
-			[]beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}, {12 * ms, b, 3, false, true}}, 10*ms + length},
-		{"both", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}, {12 * ms, b, 3, true, true}}, 11*ms + length},
-		{"acknowledgment of an unanswered round", []beat{{10 * ms, b, 1, false, false}, {12 * ms, b, 3, true, false}}, 0},
-		{"one missed heartbeat, earlier reply acknowledged", []beat{{10 * ms, b, 1, false, false}, {12 * ms, b, 3, true, true}}, 10*ms + length},
-		{"reply sent to another leader", []beat{{10 * ms, b, 1, false, false}, {11 * ms, b + 1, 2, true, true}}, 0},
+			[]heartbeat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}, {12 * ms, b, 3, false, true}}, 10*ms + length},
+		{"both", []heartbeat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, false, false}, {12 * ms, b, 3, true, true}}, 11*ms + length},
+		{"acknowledgment of an unanswered round", []heartbeat{{10 * ms, b, 1, false, false}, {12 * ms, b, 3, true, false}}, 0},
+		{"one missed heartbeat, earlier reply acknowledged", []heartbeat{{10 * ms, b, 1, false, false}, {12 * ms, b, 3, true, true}}, 10*ms + length},
+		{"reply sent to another leader", []heartbeat{{10 * ms, b, 1, false, false}, {11 * ms, b + 1, 2, true, true}}, 0},
 		{"the lease is never shortened",
-			[]beat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, true, false}, {12 * ms, b, 3, false, true}}, 10*ms + length},
+			[]heartbeat{{10 * ms, b, 1, false, false}, {11 * ms, b, 2, true, false}, {12 * ms, b, 3, false, true}}, 10*ms + length},
 	} {
 		r := member()
-		for _, x := range c.beats {
-			f := request(KindBeat, x.ballot, x.round)
+		for _, x := range c.heartbeats {
+			f := request(KindHeartbeat, x.ballot, x.round)
 			if x.h1 {
 				f.Ask.Heard1 = Of(1)
 			}
 			if x.h2 {
 				f.Ask.Heard2 = Of(1)
 			}
-			if o := r.Receive(x.at, f); o.Reason != ReasonBeatTaken {
+			if o := r.Receive(x.at, f); o.Reason != ReasonHeartbeatTaken {
 				t.Fatalf("%s: %v", c.name, o.Reason)
 			}
 		}
@@ -335,8 +335,8 @@ func TestLeaseStartsAtAcknowledgedReply(t *testing.T) {
 	}
 	r := member()
 	r.LeaseUntil = 90 * ms // This lease came from a leader that grants longer ones.
-	r.Receive(10*ms, request(KindBeat, b, 1))
-	f := request(KindBeat, b, 2)
+	r.Receive(10*ms, request(KindHeartbeat, b, 1))
+	f := request(KindHeartbeat, b, 2)
 	f.Ask.Heard1 = Of(1)
 	if r.Receive(11*ms, f); r.LeaseUntil != 90*ms {
 		t.Errorf("a lease until %d was shortened to %d", 90*ms, r.LeaseUntil)
@@ -345,7 +345,7 @@ func TestLeaseStartsAtAcknowledgedReply(t *testing.T) {
 	r.State = RegisterJoining // A node that is not a member yet gets no lease.
 	r.Committed = Commit{Ballot: b, Seq: 6, Members: Of(0, 2)}
 	for round := uint64(1); round < 4; round++ {
-		f := request(KindBeat, b, round)
+		f := request(KindHeartbeat, b, round)
 		f.Ask.Heard1, f.Ask.Heard2, f.Ask.Committed = Of(1), Of(1), 0
 		r.Receive(Time(round)*ms, f)
 	}
@@ -361,28 +361,28 @@ func TestUpperLeaseLimitsValidity(t *testing.T) {
 	b := NewBallot(1, 1, 0)
 	r := member()
 	r.LeaseUntil = MaxTime
-	beat := func(at Time, round uint64, upper uint32, heard1, heard2 Bitmap) {
-		f := request(KindBeat, b, round)
+	heartbeat := func(at Time, round uint64, upper uint32, heard1, heard2 Bitmap) {
+		f := request(KindHeartbeat, b, round)
 		f.Ask.UpperUS, f.Ask.Heard1, f.Ask.Heard2 = upper, heard1, heard2
 		r.Receive(at, f)
 	}
-	beat(1*ms, 1, 9000, Bitmap{}, Bitmap{})
+	heartbeat(1*ms, 1, 9000, Bitmap{}, Bitmap{})
 	if r.Valid(1 * ms) {
 		t.Errorf("no reply was acknowledged, but the upper lease ends at %d", r.UpperUntil)
 	}
-	beat(8*ms, 2, 9000, Of(1), Bitmap{})
+	heartbeat(8*ms, 2, 9000, Of(1), Bitmap{})
 	if !r.Valid(10*ms-1) || r.Valid(10*ms) {
 		t.Errorf("the upper lease ends at %d", r.UpperUntil)
 	}
-	beat(9*ms, 3, 9500, Bitmap{}, Of(1))
+	heartbeat(9*ms, 3, 9500, Bitmap{}, Of(1))
 	if r.UpperUntil != 10*ms+ms/2 {
 		t.Errorf("with the earlier reply acknowledged, the upper lease ends at %d", r.UpperUntil)
 	}
-	beat(9*ms, 4, 0, Of(1), Bitmap{})
+	heartbeat(9*ms, 4, 0, Of(1), Bitmap{})
 	if r.Valid(9 * ms) {
 		t.Errorf("the leader has no upper lease, but the member's ends at %d", r.UpperUntil)
 	}
-	beat(10*ms, 5, NoUpper, Bitmap{}, Bitmap{})
+	heartbeat(10*ms, 5, NoUpper, Bitmap{}, Bitmap{})
 	if r.UpperUntil != MaxTime {
 		t.Errorf("without a level above, the upper lease ends at %d", r.UpperUntil)
 	}
@@ -394,25 +394,25 @@ func TestEarlierEpochGrantsNoUpperLease(t *testing.T) {
 	const ms = Time(1_000_000)
 	r := member()
 	r.LeaseUntil = MaxTime
-	beat := func(at Time, ballot Ballot, round, epoch uint64, upper uint32) {
-		f := request(KindBeat, ballot, round)
+	heartbeat := func(at Time, ballot Ballot, round, epoch uint64, upper uint32) {
+		f := request(KindHeartbeat, ballot, round)
 		f.Ask.Epoch, f.Ask.UpperUS, f.Ask.Heard1 = epoch, upper, Of(1)
 		r.Receive(at, f)
 	}
 	first, next := NewBallot(1, 1, 0), NewBallot(1, 2, 2)
-	beat(1*ms, first, 1, 12, 9000)
-	beat(2*ms, first, 2, 12, 9000) // The upper lease now ends at 10 ms.
-	beat(3*ms, next, 3, 0, 0)
-	beat(4*ms, next, 4, 0, 0)
-	beat(5*ms, next, 5, 11, 9000)
+	heartbeat(1*ms, first, 1, 12, 9000)
+	heartbeat(2*ms, first, 2, 12, 9000) // The upper lease now ends at 10 ms.
+	heartbeat(3*ms, next, 3, 0, 0)
+	heartbeat(4*ms, next, 4, 0, 0)
+	heartbeat(5*ms, next, 5, 11, 9000)
 	if r.Epoch != 12 || r.UpperUntil != 10*ms {
 		t.Errorf("during the lease: epoch %d, upper lease until %d", r.Epoch, r.UpperUntil)
 	}
-	beat(11*ms, next, 6, 11, 9000)
+	heartbeat(11*ms, next, 6, 11, 9000)
 	if r.Epoch != 12 || r.UpperUntil != 10*ms {
 		t.Errorf("after the lease: epoch %d, upper lease until %d", r.Epoch, r.UpperUntil)
 	}
-	beat(12*ms, next, 7, 10, NoUpper)
+	heartbeat(12*ms, next, 7, 10, NoUpper)
 	if r.Epoch != 10 || r.UpperUntil != MaxTime {
 		t.Errorf("without a level above: epoch %d, upper lease until %d", r.Epoch, r.UpperUntil)
 	}
@@ -422,26 +422,26 @@ func TestEarlierEpochGrantsNoUpperLease(t *testing.T) {
 // the last decided one, and it reveals nothing about the preceding number.
 func TestNewGenerationHasNoPreviousView(t *testing.T) {
 	reformed := NewBallot(2, 1, 0)
-	beat := func(round, seq, committed uint64) *Frame {
-		f := request(KindBeat, reformed, round)
+	heartbeat := func(round, seq, committed uint64) *Frame {
+		f := request(KindHeartbeat, reformed, round)
 		f.Ask.Seq, f.Ask.Committed, f.Ask.New, f.Ask.Old = seq, committed, Of(0, 1), Of(0, 1)
 		return f
 	}
 	r := member()
-	r.Receive(1, beat(1, 7, 6))
+	r.Receive(1, heartbeat(1, 7, 6))
 	if r.Committed.Seq != 5 || r.Accepted.Ballot != reformed || r.Promised != reformed {
 		t.Errorf("after the proposal alone: %+v", r)
 	}
-	if r.Receive(2, beat(2, 7, 7)); r.Committed.Seq != 7 || r.Committed.Ballot != reformed || r.Committed.Members != Of(0, 1) {
+	if r.Receive(2, heartbeat(2, 7, 7)); r.Committed.Seq != 7 || r.Committed.Ballot != reformed || r.Committed.Members != Of(0, 1) {
 		t.Errorf("decided: %+v", r.Committed)
 	}
 	r = member()
-	if o := r.Receive(3, beat(1, 3, 3)); r.Committed.Seq != 3 || o.Wake&WakeCommitted == 0 {
+	if o := r.Receive(3, heartbeat(1, 3, 3)); r.Committed.Seq != 3 || o.Wake&WakeCommitted == 0 {
 		t.Errorf("with a lower number in a higher generation: %+v", r.Committed)
 	}
 	r = member()
 	r.Slot = 2
-	f := beat(1, 7, 7)
+	f := heartbeat(1, 7, 7)
 	f.To = 2
 	if o := r.Receive(3, f); r.State != RegisterOut || o.Wake&WakeRemoved == 0 {
 		t.Errorf("the group was re-formed without the member, but its state is %d", r.State)
@@ -455,9 +455,9 @@ func TestReportWakesParentOnChange(t *testing.T) {
 	r.Level, r.Slot = 1, 3
 	tally.Members[3].Expected = r.Incarnation
 	b := r.Promised
-	tally.apply(&Command{Kind: CommandAsk, Ballot: b, Seq: 5})
+	tally.apply(&Operation{Kind: OperationAsk, Ballot: b, Seq: 5})
 	echo := func(round uint64) Wake {
-		f := request(KindBeat, b, round)
+		f := request(KindHeartbeat, b, round)
 		f.Level, f.To = 1, 3
 		if !r.Receive(Time(round), f).Reply {
 			t.Fatal("the heartbeat was not answered")
@@ -469,14 +469,14 @@ func TestReportWakesParentOnChange(t *testing.T) {
 		t.Error("the daemon was woken without a report")
 	}
 	report := Report{Seq: 9, Digest: 0xd, Members: Of(1, 2), Generation: 3, Group: 7}
-	r.Apply(&Command{Kind: CommandReport, Below: report})
+	r.Apply(&Operation{Kind: OperationReport, Below: report})
 	if echo(2) == 0 || tally.Members[3].Below != report {
 		t.Errorf("a new report: %+v", tally.Members[3].Below)
 	}
 	if echo(3) != 0 {
 		t.Error("the daemon was woken for an unchanged report")
 	}
-	r.Apply(&Command{Kind: CommandVacate, Incarnation: 5})
+	r.Apply(&Operation{Kind: OperationVacate, Incarnation: 5})
 	if r.Below != (Report{}) {
 		t.Error("a vacated register still has a report")
 	}
@@ -484,7 +484,7 @@ func TestReportWakesParentOnChange(t *testing.T) {
 
 func TestProbeChangesNothing(t *testing.T) {
 	r := member()
-	r.AgentAt = 5_000_000
+	r.DaemonAt = 5_000_000
 	before := *r
 	f := request(KindProbe, NewBallot(1, 9, 2), 7)
 	if o := r.Receive(12_000_000, f); !o.Reply || o.Reason != ReasonProbeAnswered || f.Kind != KindAnswer {
@@ -498,8 +498,8 @@ func TestProbeChangesNothing(t *testing.T) {
 		t.Errorf("with a maximum sleep of 7 ms, the daemon is overdue by %d ms after 7 ms and by %d ms after 8 ms",
 			before.silentMS(12_000_000), before.silentMS(13_000_000))
 	}
-	if f.Reply.AgentAgeMS != 7 || before.AgentAgeMS(4_000_000) != 0 || (&Register{}).AgentAgeMS(9) != NoAgent {
-		t.Errorf("daemon ages %d, %d, %d", f.Reply.AgentAgeMS, before.AgentAgeMS(4_000_000), (&Register{}).AgentAgeMS(9))
+	if f.Reply.DaemonAgeMS != 7 || before.DaemonAgeMS(4_000_000) != 0 || (&Register{}).DaemonAgeMS(9) != NoDaemon {
+		t.Errorf("daemon ages %d, %d, %d", f.Reply.DaemonAgeMS, before.DaemonAgeMS(4_000_000), (&Register{}).DaemonAgeMS(9))
 	}
 }
 

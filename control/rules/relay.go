@@ -37,8 +37,8 @@ func (r *Register) Passes(f *Frame) bool {
 func (r *Register) PassOn(relays *Relays, f *Frame) Outcome {
 	requester, member, answer := f.From, f.To, false
 	switch f.Kind {
-	case KindBeat, KindProbe:
-	case KindEcho, KindAnswer:
+	case KindHeartbeat, KindProbe:
+	case KindReply, KindAnswer:
 		requester, member, answer = f.To, f.From, true
 	default:
 		return Outcome{Reason: ReasonBadKind}

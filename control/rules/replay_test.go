@@ -7,15 +7,15 @@ func memberAfterRound7() Register {
 	r := Register{
 		State: RegisterJoining, Cluster: 1, Instance: 2, Slot: 5, Incarnation: 9, Rosters: [HeldRosters]uint64{70},
 	}
-	f := oldBeat(7)
+	f := oldHeartbeat(7)
 	r.Receive(1000, &f)
 	return r
 }
 
-// oldBeat returns a heartbeat that was recorded earlier and can be replayed.
-func oldBeat(round uint64) Frame {
+// oldHeartbeat returns a heartbeat that was recorded earlier and can be replayed.
+func oldHeartbeat(round uint64) Frame {
 	return Frame{
-		Kind: KindBeat, To: ToAll, Cluster: 1, Instance: 2, From: 3, Ballot: NewBallot(0, 4, 3), Round: round,
+		Kind: KindHeartbeat, To: ToAll, Cluster: 1, Instance: 2, From: 3, Ballot: NewBallot(0, 4, 3), Round: round,
 		Ask: Ask{
 			Seq: 2, Committed: 2, Roster: 70, IntervalUS: 1000, Rounds: 5, LeaseUS: 3500, UpperUS: NoUpper,
 			New: Of(3, 5), Old: Of(3, 5), Heard1: Of(3, 5), Heard2: Of(3, 5),
@@ -34,7 +34,7 @@ func TestReplayedHeartbeatChangesNothing(t *testing.T) {
 		{"the leader still leads", func(*Register) {}, ReasonOldRound},
 		{"another leader was promised", func(r *Register) { r.Promised = NewBallot(0, 5, 1) }, ReasonOldBallot},
 		{"another leader sends heartbeats", func(r *Register) {
-			f := oldBeat(1)
+			f := oldHeartbeat(1)
 			f.From, f.Ballot = 1, NewBallot(0, 5, 1)
 			r.Receive(2000, &f)
 		}, ReasonOldBallot},
@@ -44,7 +44,7 @@ func TestReplayedHeartbeatChangesNothing(t *testing.T) {
 	} {
 		r := memberAfterRound7()
 		c.turn(&r)
-		before, f := r, oldBeat(7)
+		before, f := r, oldHeartbeat(7)
 		if o := r.Receive(3000, &f); o.Reason != c.want || o.Wake != 0 {
 			t.Errorf("%s: %v, wake %b; want %v", c.name, o.Reason, o.Wake, c.want)
 		}
@@ -58,11 +58,11 @@ func TestReplayedHeartbeatChangesNothing(t *testing.T) {
 // replayed heartbeat, but it must not vote, become a member or get a lease. The first real heartbeat must still work.
 func TestReplayAfterRejoin(t *testing.T) {
 	r := Register{Incarnation: 11}
-	r.Apply(&Command{Kind: CommandJoin, Cluster: 1, Instance: 2, Slot: 5})
+	r.Apply(&Operation{Kind: OperationJoin, Cluster: 1, Instance: 2, Slot: 5})
 	// This roster contains the new incarnation.
-	r.Apply(&Command{Kind: CommandHold, Rosters: [HeldRosters]uint64{71}})
+	r.Apply(&Operation{Kind: OperationHold, Rosters: [HeldRosters]uint64{71}})
 	for round := uint64(7); round < 10; round++ {
-		f := oldBeat(round)
+		f := oldHeartbeat(round)
 		if o := r.Receive(Time(1000*round), &f); o.Reason != ReasonRosterMissing {
 			t.Errorf("round %d: %v", round, o.Reason)
 		}
@@ -70,9 +70,9 @@ func TestReplayAfterRejoin(t *testing.T) {
 	if r.Accepted != (Proposal{}) || r.Committed != (Commit{}) || r.State != RegisterJoining || r.Valid(10000) {
 		t.Errorf("replayed heartbeats changed the register to %+v", r)
 	}
-	f := oldBeat(1)
+	f := oldHeartbeat(1)
 	f.From, f.Ballot, f.Ask.Roster, f.Ask.Seq = 1, NewBallot(0, 6, 1), 71, 9
-	if o := r.Receive(11000, &f); o.Reason != ReasonBeatTaken || r.Accepted.Seq != 9 {
+	if o := r.Receive(11000, &f); o.Reason != ReasonHeartbeatTaken || r.Accepted.Seq != 9 {
 		t.Errorf("the first real heartbeat: %v, accepted view %d", o.Reason, r.Accepted.Seq)
 	}
 }

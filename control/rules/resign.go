@@ -17,10 +17,10 @@ import "math/bits"
 // waitedTooLong reports whether work has been waiting for the daemon for more than Patience rounds. An idle daemon may
 // sleep or be starved for longer. As with any removal, members that fail together should be removed together, so the
 // tally waits up to ceil(k/2) rounds while some suspects cannot be accused yet.
-func (t *Tally) waitedTooLong(s *Sweep, agentAt Time) bool {
+func (t *Tally) waitedTooLong(s *Sweep, daemonAt Time) bool {
 	awaitsDecision := t.Quorate != 0 && !t.decided()
-	pending := !s.Fallen.Empty() || awaitsDecision || agentAt.Before(t.ReportAt)
-	if !pending || t.SentTime(t.Round).Before(agentAt) {
+	pending := !s.Failed.Empty() || awaitsDecision || daemonAt.Before(t.ReportAt)
+	if !pending || t.SentTime(t.Round).Before(daemonAt) {
 		t.Attended = t.Round
 	}
 	waitedRounds := bits.OnesCount64(s.Over & LastRounds(t.Round-t.Attended))

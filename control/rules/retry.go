@@ -23,14 +23,14 @@ const (
 // Retries returns the copies of a heartbeat that must be sent to the doubtful members, directly and through relays.
 // Each copy has the same round and send time as beat. The caller must send each copy to the slot that its Hop method
 // returns.
-func (a *Asking) Retries(beat Frame) (retries []Frame) {
-	doubtful, helpers := rotation(a.Doubtful, beat.Round, maxRetriedPerRound), a.relaysFor(beat.Round)
+func (a *Asking) Retries(heartbeat Frame) (retries []Frame) {
+	doubtful, helpers := rotation(a.Doubtful, heartbeat.Round, maxRetriedPerRound), a.relaysFor(heartbeat.Round)
 	for s := range doubtful.All() {
-		f := beat
+		f := heartbeat
 		f.To = s
 		retries = append(retries, f)
 		for v := range helpers.All() {
-			f.Flags, f.Via = beat.Flags|FlagRelay, v
+			f.Flags, f.Via = heartbeat.Flags|FlagRelay, v
 			retries = append(retries, f)
 		}
 	}

@@ -7,17 +7,18 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestBeatRetriesDoubtfulMembers crashes one member of five and lets another reply only through a relay. Both must get
-// retries, directly and through the members that replied. The retries to a member must stop once it replies directly.
-func TestBeatRetriesDoubtfulMembers(t *testing.T) {
+// TestHeartbeatRetriesDoubtfulMembers crashes one member of five and lets another reply only through a relay. Both must
+// get retries, directly and through the members that replied. The retries to a member must stop once it replies
+// directly.
+func TestHeartbeatRetriesDoubtfulMembers(t *testing.T) {
 	r, a := newLeader(5)
 	now := Time(1e9)
-	beat := func() (f Frame, again []Frame) {
-		f, _, _, _ = a.Beat(now, r, nil)
+	heartbeat := func() (f Frame, again []Frame) {
+		f, _, _, _ = a.Heartbeat(now, r, nil)
 		now = now.Add(testInterval)
 		return f, a.Retries(f)
 	}
-	f, again := beat()
+	f, again := heartbeat()
 	if len(again) != 0 {
 		t.Fatalf("the first heartbeat has %d retries, want none", len(again))
 	}
@@ -25,11 +26,11 @@ func TestBeatRetriesDoubtfulMembers(t *testing.T) {
 	relayed := f
 	relayed.Flags, relayed.Via = FlagRelay, 1
 	replyFrom(a, &relayed, time.Microsecond, 3)
-	f, again = beat()
+	f, again = heartbeat()
 	asked := map[uint16]Bitmap{}
 	for i := range again {
 		x := &again[i]
-		if x.Kind != KindBeat || x.Round != f.Round || x.Sent != f.Sent || x.Ask != f.Ask || (x.Flags == FlagRelay) != (x.Hop() != x.To) {
+		if x.Kind != KindHeartbeat || x.Round != f.Round || x.Sent != f.Sent || x.Ask != f.Ask || (x.Flags == FlagRelay) != (x.Hop() != x.To) {
 			t.Errorf("the retry %+v does not match the heartbeat %+v", x, f)
 		}
 		hops := asked[x.To]
@@ -46,7 +47,7 @@ func TestBeatRetriesDoubtfulMembers(t *testing.T) {
 	relayed = f
 	relayed.Flags, relayed.Via = FlagRelay, 1
 	replyFrom(a, &relayed, time.Microsecond, 3) // The relayed copy arrives after the direct reply and must not matter.
-	if _, again = beat(); len(again) == 0 || a.Doubtful != Of(4) || a.Relayed != (Bitmap{}) {
+	if _, again = heartbeat(); len(again) == 0 || a.Doubtful != Of(4) || a.Relayed != (Bitmap{}) {
 		t.Errorf("doubtful %v, relayed %v", a.Doubtful, a.Relayed)
 	}
 }

@@ -22,8 +22,8 @@ type Entry struct {
 // Roster maps the slots of a group to nodes. A slot's entry changes only while the slot is in no decided or proposed
 // view. Any roster that contains the new members of a proposal is therefore also correct for its old members.
 type Roster struct {
-	// Seats lists all entries, whether they vote or not, sorted by slot.
-	Seats []Entry `json:"seats"`
+	// Entries lists all entries, whether they vote or not, sorted by slot.
+	Entries []Entry `json:"seats"`
 	// Virtual is the encoded table of virtual clusters. Only the top group has one.
 	Virtual []byte `json:"virtual,omitempty"`
 }
@@ -36,8 +36,8 @@ const VirtualMax = 1 << 18
 func (r *Roster) Version() uint64 {
 	h := sha256.New()
 	var b []byte
-	for i := range r.Seats {
-		s := &r.Seats[i]
+	for i := range r.Entries {
+		s := &r.Entries[i]
 		b = binary.BigEndian.AppendUint16(b[:0], s.Slot)
 		b = binary.BigEndian.AppendUint64(b, s.Incarnation)
 		b = appendString(b, s.Name)
@@ -66,18 +66,18 @@ func appendString(b []byte, s string) []byte {
 
 // At returns the entry of a slot, or nil.
 func (r *Roster) At(slot uint16) *Entry {
-	i := sort.Search(len(r.Seats), func(i int) bool { return r.Seats[i].Slot >= slot })
-	if i == len(r.Seats) || r.Seats[i].Slot != slot {
+	i := sort.Search(len(r.Entries), func(i int) bool { return r.Entries[i].Slot >= slot })
+	if i == len(r.Entries) || r.Entries[i].Slot != slot {
 		return nil
 	}
-	return &r.Seats[i]
+	return &r.Entries[i]
 }
 
 // Named returns the first entry with the given node name, or nil.
 func (r *Roster) Named(name string) *Entry {
-	for i := range r.Seats {
-		if r.Seats[i].Name == name {
-			return &r.Seats[i]
+	for i := range r.Entries {
+		if r.Entries[i].Name == name {
+			return &r.Entries[i]
 		}
 	}
 	return nil
@@ -85,8 +85,8 @@ func (r *Roster) Named(name string) *Entry {
 
 // Held returns the entry that matches both the name and the incarnation of p, or nil.
 func (r *Roster) Held(p *Peer) *Entry {
-	for i := range r.Seats {
-		if s := &r.Seats[i]; s.Name == p.Name && s.Incarnation == p.Incarnation {
+	for i := range r.Entries {
+		if s := &r.Entries[i]; s.Name == p.Name && s.Incarnation == p.Incarnation {
 			return s
 		}
 	}
@@ -96,33 +96,33 @@ func (r *Roster) Held(p *Peer) *Entry {
 // With returns a copy of the roster that contains entry, which replaces any other entry for its slot.
 func (r *Roster) With(entry Entry) *Roster {
 	n := r.Without(entry.Slot)
-	i, _ := slices.BinarySearchFunc(n.Seats, entry.Slot, func(e Entry, slot uint16) int { return int(e.Slot) - int(slot) })
-	n.Seats = slices.Insert(n.Seats, i, entry)
+	i, _ := slices.BinarySearchFunc(n.Entries, entry.Slot, func(e Entry, slot uint16) int { return int(e.Slot) - int(slot) })
+	n.Entries = slices.Insert(n.Entries, i, entry)
 	return n
 }
 
 // Without returns a copy of the roster in which the given slot is empty.
 func (r *Roster) Without(slot uint16) *Roster {
-	return &Roster{Seats: slices.DeleteFunc(slices.Clone(r.Seats), func(s Entry) bool { return s.Slot == slot }), Virtual: r.Virtual}
+	return &Roster{Entries: slices.DeleteFunc(slices.Clone(r.Entries), func(s Entry) bool { return s.Slot == slot }), Virtual: r.Virtual}
 }
 
 // Validate returns an error if r is malformed. It must be called on any Roster from the network or from disk.
 func (r *Roster) Validate() error {
-	if len(r.Seats) > Slots {
-		return fmt.Errorf("roster has %d entries, at most %d are allowed", len(r.Seats), Slots)
+	if len(r.Entries) > Slots {
+		return fmt.Errorf("roster has %d entries, at most %d are allowed", len(r.Entries), Slots)
 	}
 	if len(r.Virtual) > VirtualMax {
 		return fmt.Errorf("roster has a table of virtual clusters of %d bytes, at most %d are allowed", len(r.Virtual), VirtualMax)
 	}
 	// Above level 0, a node can appear twice: as a group leader and as a voter.
-	names := make(map[string]bool, len(r.Seats))
+	names := make(map[string]bool, len(r.Entries))
 	key := func(s *Entry) string { return s.Name + [...]string{"", "/seat"}[s.Slot/FirstSeat%2] }
-	for i := range r.Seats {
-		s := &r.Seats[i]
+	for i := range r.Entries {
+		s := &r.Entries[i]
 		if err := s.Peer.Validate(); err != nil {
 			return fmt.Errorf("roster entry %d: %w", s.Slot, err)
 		}
-		if s.Slot >= Slots || i > 0 && s.Slot <= r.Seats[i-1].Slot {
+		if s.Slot >= Slots || i > 0 && s.Slot <= r.Entries[i-1].Slot {
 			return fmt.Errorf("roster entry %d: slots must ascend and stay below %d", s.Slot, Slots)
 		}
 		if s.Incarnation == 0 {

@@ -46,13 +46,13 @@ func TestRosterWith(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := rosters().Draw(t, "roster")
 		entry := Entry{Slot: rapid.Uint16Range(0, Slots-1).Draw(t, "slot"), Peer: peers().Draw(t, "peer")}
-		before := slices.Clone(r.Seats)
+		before := slices.Clone(r.Entries)
 		n := r.With(entry)
-		if !slices.EqualFunc(before, r.Seats, sameSeat) {
-			t.Fatalf("With modified its receiver: %v, was %v", r.Seats, before)
+		if !slices.EqualFunc(before, r.Entries, sameSeat) {
+			t.Fatalf("With modified its receiver: %v, was %v", r.Entries, before)
 		}
-		if !slices.IsSortedFunc(n.Seats, func(a, b Entry) int { return int(a.Slot) - int(b.Slot) }) {
-			t.Fatalf("slots do not ascend: %v", n.Seats)
+		if !slices.IsSortedFunc(n.Entries, func(a, b Entry) int { return int(a.Slot) - int(b.Slot) }) {
+			t.Fatalf("slots do not ascend: %v", n.Entries)
 		}
 		for s := uint16(0); s < Slots; s++ {
 			want := r.At(s)
@@ -90,11 +90,11 @@ func TestRosterVersionIdentifiesContents(t *testing.T) {
 		if r.Version() != back.Version() || r.Version() == 0 {
 			t.Fatalf("version %x became %x over JSON", r.Version(), back.Version())
 		}
-		if len(r.Seats) == 0 {
+		if len(r.Entries) == 0 {
 			return
 		}
-		i := rapid.IntRange(0, len(r.Seats)-1).Draw(t, "which")
-		change := back.Seats[i]
+		i := rapid.IntRange(0, len(r.Entries)-1).Draw(t, "which")
+		change := back.Entries[i]
 		switch rapid.IntRange(0, 4).Draw(t, "what") {
 		case 0:
 			change.Incarnation++
@@ -109,7 +109,7 @@ func TestRosterVersionIdentifiesContents(t *testing.T) {
 			change.RPC += "0"
 		}
 		if n := back.With(change); n.Version() == r.Version() {
-			t.Fatalf("%+v and %+v have the same version", r.Seats[i], change)
+			t.Fatalf("%+v and %+v have the same version", r.Entries[i], change)
 		}
 	})
 }

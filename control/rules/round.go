@@ -2,9 +2,9 @@ package rules
 
 import "time"
 
-// Beats holds the contents of a leader's heartbeats and the parameters for failure detection. It has the layout of
+// Heartbeats holds the contents of a leader's heartbeats and the parameters for failure detection. It has the layout of
 // struct rc_beats in bpf/state/maps.h.
-type Beats struct {
+type Heartbeats struct {
 	Committed   uint64 // the highest sequence number known to be decided; Asking.Seq once that view is decided
 	Digest      uint64 // the digest of the proposed view
 	Roster      uint64 // the version of the proposal's roster
@@ -14,7 +14,7 @@ type Beats struct {
 	Tell        uint64 // the last round in which heartbeats also go to Parted
 	Parted      Bitmap // the recently removed nodes, which need to learn of their removal
 	Withheld    Bitmap // the members whose leases must not be extended, even if they reply
-	Kin         Bitmap // the leader host's own slots, which need no retries and serve as no relays
+	OwnSlots    Bitmap // the leader host's own slots, which need no retries and serve as no relays
 	CalmUntil   Time   // the time by which all leases from earlier leaders have expired
 	Began       uint64 // the number of the group's first view, if this leader proposed it; otherwise 0
 	IntervalUS  uint32 // the heartbeat interval in microseconds
@@ -28,7 +28,7 @@ type Beats struct {
 }
 
 // Interval returns the heartbeat interval.
-func (b *Beats) Interval() time.Duration { return time.Duration(b.IntervalUS) * time.Microsecond }
+func (b *Heartbeats) Interval() time.Duration { return time.Duration(b.IntervalUS) * time.Microsecond }
 
 // decided reports whether the daemon has declared the proposed view to be decided.
 func (t *Tally) decided() bool { return t.Committed == t.Seq }
@@ -43,23 +43,23 @@ func (t *Tally) Due() Time { return t.Asking.Due() }
 // Due is like Tally.Due, for a caller that stores no more than the request.
 func (t *Asking) Due() Time {
 	switch {
-	case t.Beating == 0:
+	case t.Heartbeating == 0:
 		return MaxTime
-	case t.Ordered != 0:
+	case t.Requested != 0:
 		return 0
 	}
 	return t.DueAt
 }
 
-// Beat runs one round on a leader, and is called by the heartbeat timer. If a heartbeat is due or was requested, Beat
-// evaluates the previous rounds, casts the leader's own vote, and returns the heartbeat and its destinations. The
+// Heartbeat runs one round on a leader, and is called by the heartbeat timer. If a heartbeat is due or was requested,
+// Beat evaluates the previous rounds, casts the leader's own vote, and returns the heartbeat and its destinations. The
 // destinations include the leader's own slot.
 //
 // A heartbeat can be sent up to a quarter of an interval early, to tolerate timer jitter. A requested heartbeat between
 // two regular ones does not shift the schedule. It counts for failure detection only if at least three quarters of an
 // interval have passed since the last heartbeat that counted.
 //
-// Heartbeats stop until the next CommandBeat in these cases:
+// Heartbeats stop until the next OperationHeartbeat in these cases:
 //
 //   - The register has promised a higher ballot or no longer takes part in the group.
 //   - The daemon has been unresponsive for longer than GraceNS.
@@ -69,24 +69,24 @@ func (t *Asking) Due() Time {
 //
 // The argument upper is the register that represents this group at the level above. If Beats.Upper is set, the
 // heartbeat passes down its epoch and lease. Otherwise upper may be nil.
-func (t *Tally) Beat(now Time, r, upper *Register) (f Frame, to Bitmap, wake Wake, sent bool) {
-	if t.Beating == 0 {
+func (t *Tally) Heartbeat(now Time, r, upper *Register) (f Frame, to Bitmap, wake Wake, sent bool) {
+	if t.Heartbeating == 0 {
 		return
 	}
 	i := t.Interval()
 	late := now.Since(t.DueAt)
-	due, ordered := late >= -(i/4), t.Ordered != 0
+	due, ordered := late >= -(i/4), t.Requested != 0
 	if !due && !ordered {
 		return
 	}
-	t.Ordered = 0
+	t.Requested = 0
 	s := t.Sweep(now, r.Level, r.Slot)
-	if s.Suspects != t.Suspects || s.Fallen != t.Fallen || !s.Witnessed {
+	if s.Suspects != t.Suspects || s.Failed != t.Failed || !s.Witnessed {
 		wake = WakeRounds
 	}
-	t.Suspects, t.Fallen, t.QuorumAt = s.Suspects, s.Fallen, s.QuorumAt
-	if s.Lost || !t.mayBeat(now, r) {
-		t.Beating = 0
+	t.Suspects, t.Failed, t.QuorumAt = s.Suspects, s.Failed, s.QuorumAt
+	if s.Lost || !t.mayHeartbeat(now, r) {
+		t.Heartbeating = 0
 		return f, to, WakeRounds, false
 	}
 	frozen, flags := t.Frozen.And(t.New), Flags(0)
@@ -94,13 +94,13 @@ func (t *Tally) Beat(now Time, r, upper *Register) (f Frame, to Bitmap, wake Wak
 	if !frozen.Empty() {
 		flags = FlagFrozen
 	}
-	if t.waitedTooLong(&s, r.AgentAt) {
-		t.Beating, t.Away = 0, 1
+	if t.waitedTooLong(&s, r.DaemonAt) {
+		t.Heartbeating, t.Away = 0, 1
 		stale, flags, wake = s.Accused, FlagAway, wake|WakeRounds
 	}
-	last, before := t.echoedInTime()
+	last, before := t.repliedInTime()
 	heard1, heard2 := t.leasesToExtend(r.Level, last, before)
-	ownSlots := t.Kin.Or(Of(r.Slot))
+	ownSlots := t.OwnSlots.Or(Of(r.Slot))
 	t.Doubtful = s.Doubtful.Or(t.Relayed).And(t.New).Minus(ownSlots)
 	t.Helpers = last.Or(before).And(t.New).Minus(ownSlots.Or(t.Doubtful))
 	epoch, digest, upperUS := t.Epoch, t.EpochDigest, NoUpper
@@ -115,7 +115,7 @@ func (t *Tally) Beat(now Time, r, upper *Register) (f Frame, to Bitmap, wake Wak
 		t.DueAt = t.DueAt.Add(i)
 	}
 	f = Frame{
-		Kind: KindBeat, Level: r.Level, Cluster: r.Cluster, Instance: r.Instance, Group: r.Group, From: r.Slot, To: ToAll, Key: t.Key,
+		Kind: KindHeartbeat, Level: r.Level, Cluster: r.Cluster, Instance: r.Instance, Group: r.Group, From: r.Slot, To: ToAll, Key: t.Key,
 		Flags: flags, Ballot: t.Ballot, Round: t.Round, Sent: now,
 		Ask: Ask{
 			Seq: t.Seq, Committed: t.Committed, Digest: t.Digest, Roster: t.Roster, Epoch: epoch, EpochDigest: digest,
@@ -133,10 +133,10 @@ func (t *Tally) Beat(now Time, r, upper *Register) (f Frame, to Bitmap, wake Wak
 	return f, to, wake | Deliver(now, r, t, f).Wake, true
 }
 
-// mayBeat reports whether the register still allows this node to lead, and the daemon's stamp is recent enough.
-func (t *Tally) mayBeat(now Time, r *Register) bool {
+// mayHeartbeat reports whether the register still allows this node to lead, and the daemon's stamp is recent enough.
+func (t *Tally) mayHeartbeat(now Time, r *Register) bool {
 	return r.Serves() && r.Promised <= t.Ballot &&
-		now.Since(r.AgentAt) <= time.Duration(t.GraceNS)
+		now.Since(r.DaemonAt) <= time.Duration(t.GraceNS)
 }
 
 // recordSent starts the next round and records its send time.
@@ -154,8 +154,8 @@ func (t *Tally) recordSent(now Time) {
 	}
 }
 
-// echoedInTime returns the members that replied in time to the last round, and to the round before it.
-func (t *Tally) echoedInTime() (last, before Bitmap) {
+// repliedInTime returns the members that replied in time to the last round, and to the round before it.
+func (t *Tally) repliedInTime() (last, before Bitmap) {
 	all := t.New.Or(t.Old)
 	for s := range all.All() {
 		in := t.Heard[s].Aligned(t.Heard[s].InTime, t.Round)
@@ -181,7 +181,7 @@ func (t *Tally) leasesToExtend(level uint8, last, before Bitmap) (heard1, heard2
 
 func (t *Tally) staleMembers() (b Bitmap) {
 	for s := range t.New.All() {
-		if h := &t.Heard[s]; h.Answered != 0 && h.AgentAgeMS > t.StaleMS {
+		if h := &t.Heard[s]; h.Answered != 0 && h.DaemonAgeMS > t.StaleMS {
 			b.Set(s)
 		}
 	}

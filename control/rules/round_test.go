@@ -13,16 +13,16 @@ const testInterval = 10 * time.Millisecond
 // decided view 5. The first heartbeat is due.
 func newLeader(members uint16) (*Register, *Tally) {
 	ballot := NewBallot(1, 1, 0)
-	r := &Register{State: RegisterMember, Incarnation: 100, Cluster: 5, Instance: 1, Rosters: [HeldRosters]uint64{3}, Promised: ballot, AgentAt: 1e9}
+	r := &Register{State: RegisterMember, Incarnation: 100, Cluster: 5, Instance: 1, Rosters: [HeldRosters]uint64{3}, Promised: ballot, DaemonAt: 1e9}
 	t := &Tally{}
 	var all Bitmap
 	for s := range members {
 		all.Set(s)
 		t.Members[s].Expected = 100 + uint64(s)
 	}
-	t.apply(&Command{
-		Kind: CommandBeat, Ballot: ballot, Seq: 5, New: all, Old: all, WindowNS: uint64(testInterval),
-		Beats: Beats{
+	t.apply(&Operation{
+		Kind: OperationHeartbeat, Ballot: ballot, Seq: 5, New: all, Old: all, WindowNS: uint64(testInterval),
+		Heartbeats: Heartbeats{
 			Committed: 5, Roster: 3, GraceNS: uint64(time.Second), IntervalUS: uint32(testInterval / time.Microsecond), LeaseUS: 35_000,
 			Rounds: 5, StaleMS: 3000, Patience: 2,
 		},
@@ -31,16 +31,16 @@ func newLeader(members uint16) (*Register, *Tally) {
 }
 
 // replyFrom delivers a reply to the heartbeat from each of the slots, after the given delay.
-func replyFrom(t *Tally, beat *Frame, after time.Duration, slots ...uint16) {
+func replyFrom(t *Tally, heartbeat *Frame, after time.Duration, slots ...uint16) {
 	for _, s := range slots {
-		f := *beat
-		f.Kind, f.From, f.To, f.Ask = KindEcho, s, 0, Ask{}
-		f.Reply = Reply{Incarnation: 100 + uint64(s), Promised: beat.Ballot, Accepted: Proposal{Ballot: beat.Ballot, Seq: beat.Ask.Seq}}
-		t.Receive(beat.Sent.Add(after), &f)
+		f := *heartbeat
+		f.Kind, f.From, f.To, f.Ask = KindReply, s, 0, Ask{}
+		f.Reply = Reply{Incarnation: 100 + uint64(s), Promised: heartbeat.Ballot, Accepted: Proposal{Ballot: heartbeat.Ballot, Seq: heartbeat.Ask.Seq}}
+		t.Receive(heartbeat.Sent.Add(after), &f)
 	}
 }
 
-func TestBeatFollowsSchedule(t *testing.T) {
+func TestHeartbeatFollowsSchedule(t *testing.T) {
 	r, a := newLeader(3)
 	start := Time(1e9)
 	for _, c := range []struct {
@@ -59,14 +59,14 @@ func TestBeatFollowsSchedule(t *testing.T) {
 		{testInterval * 36 / 10, true, true, testInterval * 46 / 10, true}, // requested when nearly due
 		{testInterval * 90 / 10, false, true, testInterval * 100 / 10, true},
 	} {
-		if a.Ordered = 0; c.ordered {
-			a.Ordered = 1
+		if a.Requested = 0; c.ordered {
+			a.Requested = 1
 			if a.Due() != 0 {
 				t.Errorf("at %v: the requested heartbeat is due at %v, want 0", c.at, a.Due())
 			}
 		}
 		round := a.Round
-		f, to, _, sent := a.Beat(start.Add(c.at), r, nil)
+		f, to, _, sent := a.Heartbeat(start.Add(c.at), r, nil)
 		if sent != c.sent || sent != (a.Round == round+1) {
 			t.Fatalf("at %v: sent %v, round %d after %d", c.at, sent, a.Round, round)
 		}
@@ -75,8 +75,8 @@ func TestBeatFollowsSchedule(t *testing.T) {
 		}
 		if sent {
 			replyFrom(a, &f, time.Microsecond, 1, 2)
-			if to != Of(0, 1, 2) || f.Sent != start.Add(c.at) || f.Round != a.Round || r.BeatRound != a.Round || !a.Votes.Has(0) {
-				t.Errorf("at %v: sent to %v: %+v; the leader's register is at round %d", c.at, to, f, r.BeatRound)
+			if to != Of(0, 1, 2) || f.Sent != start.Add(c.at) || f.Round != a.Round || r.HeartbeatRound != a.Round || !a.Votes.Has(0) {
+				t.Errorf("at %v: sent to %v: %+v; the leader's register is at round %d", c.at, to, f, r.HeartbeatRound)
 			}
 		}
 	}
@@ -94,9 +94,9 @@ func TestLeasesAboveNeedSeats(t *testing.T) {
 		r.Level, r.Slot, r.Incarnation = 1, own, a.Members[own].Expected
 		a.New = Of(0, 1, 2, own, own+1, own+2)
 		a.Old = a.New
-		first, _, _, _ := a.Beat(1e9, r, nil)
+		first, _, _, _ := a.Heartbeat(1e9, r, nil)
 		replyFrom(a, &first, time.Microsecond, c.answer...)
-		if next, _, _, sent := a.Beat(Time(1e9).Add(testInterval), r, nil); !sent || next.Ask.Heard1 != c.want {
+		if next, _, _, sent := a.Heartbeat(Time(1e9).Add(testInterval), r, nil); !sent || next.Ask.Heard1 != c.want {
 			t.Errorf("%v answered: leases of %v are extended, want %v; sent %v", c.answer, next.Ask.Heard1, c.want, sent)
 		}
 	}
@@ -108,7 +108,7 @@ func TestHeartbeatsStop(t *testing.T) {
 		"the register promised a higher ballot": func(r *Register, a *Tally, _ Time) { r.Promised = a.Ballot + 1<<16 },
 		"the node was removed":                  func(r *Register, _ *Tally, _ Time) { r.State = RegisterOut },
 		"the register is being migrated":        func(r *Register, _ *Tally, _ Time) { r.State = RegisterFrozen },
-		"the daemon is silent":                  func(r *Register, _ *Tally, now Time) { r.AgentAt = now.Add(-time.Second - 1) },
+		"the daemon is silent":                  func(r *Register, _ *Tally, now Time) { r.DaemonAt = now.Add(-time.Second - 1) },
 		"no quorum for k rounds": func(_ *Register, a *Tally, _ Time) {
 			for s := range a.Heard {
 				a.Heard[s] = Heard{}
@@ -119,20 +119,20 @@ func TestHeartbeatsStop(t *testing.T) {
 		r, a := newLeader(3)
 		now := Time(1e9)
 		for range 6 {
-			f, _, _, _ := a.Beat(now, r, nil)
+			f, _, _, _ := a.Heartbeat(now, r, nil)
 			replyFrom(a, &f, time.Microsecond, 1, 2)
 			now = now.Add(testInterval)
 		}
 		modify(r, a, now)
-		if _, _, wake, sent := a.Beat(now, r, nil); sent || wake&WakeRounds == 0 || a.Due() != MaxTime {
+		if _, _, wake, sent := a.Heartbeat(now, r, nil); sent || wake&WakeRounds == 0 || a.Due() != MaxTime {
 			t.Errorf("%s: sent %v, wake %b, due %v", name, sent, wake, a.Due())
 		}
 	}
 }
 
 // TestLeaderResignsIfDaemonDoesNotReact checks that a failed member or an unannounced decision makes the tally resign
-// if the daemon does not react within Patience rounds. A later CommandBeat under the same ballot must be ignored. In a
-// healthy group, the tally must not resign.
+// if the daemon does not react within Patience rounds. A later OperationHeartbeat under the same ballot must be
+// ignored. In a healthy group, the tally must not resign.
 func TestLeaderResignsIfDaemonDoesNotReact(t *testing.T) {
 	for name, c := range map[string]struct {
 		crashed, undecided bool
@@ -155,7 +155,7 @@ func TestLeaderResignsIfDaemonDoesNotReact(t *testing.T) {
 		}
 		now, wake, last := Time(1e9), Wake(0), Frame{}
 		for range 30 {
-			f, _, why, sent := a.Beat(now, r, nil)
+			f, _, why, sent := a.Heartbeat(now, r, nil)
 			if !sent {
 				break
 			}
@@ -163,7 +163,7 @@ func TestLeaderResignsIfDaemonDoesNotReact(t *testing.T) {
 			replyFrom(a, &f, time.Microsecond, answers...)
 			now = now.Add(testInterval)
 			if c.daemonReacts {
-				r.AgentAt = now.Add(-testInterval / 2)
+				r.DaemonAt = now.Add(-testInterval / 2)
 			}
 		}
 		if a.Round != c.last || (a.Due() == MaxTime) != (c.last < 30) {
@@ -180,31 +180,31 @@ func TestLeaderResignsIfDaemonDoesNotReact(t *testing.T) {
 			wake&(WakeRounds|WakeAway) != WakeRounds|WakeAway || r.Away != 1 || r.Accused != accused {
 			t.Errorf("%s: final heartbeat %+v, wake %b; the leader's register has Away %d, Accused %v", name, last, wake, r.Away, r.Accused)
 		}
-		beat := Command{Kind: CommandBeat, Ballot: a.Ballot, Seq: a.Seq, New: a.New, Old: a.Old, Now: 1, Beats: a.Beats}
-		if Apply(&beat, r, a); a.Due() != MaxTime {
+		heartbeat := Operation{Kind: OperationHeartbeat, Ballot: a.Ballot, Seq: a.Seq, New: a.New, Old: a.Old, Now: 1, Heartbeats: a.Heartbeats}
+		if Apply(&heartbeat, r, a); a.Due() != MaxTime {
 			t.Errorf("%s: heartbeats resumed under the resigned ballot", name)
 		}
-		beat.Ballot += 1 << 16
-		if Apply(&beat, r, a); a.Due() == MaxTime {
+		heartbeat.Ballot += 1 << 16
+		if Apply(&heartbeat, r, a); a.Due() == MaxTime {
 			t.Errorf("%s: heartbeats did not resume under a new ballot", name)
 		}
 	}
 }
 
-// TestBeatReportsSuspectThenFailed crashes a member and checks that the daemon is woken after ceil(k/2) and after k
-// missed rounds.
-func TestBeatReportsSuspectThenFailed(t *testing.T) {
+// TestHeartbeatReportsSuspectThenFailed crashes a member and checks that the daemon is woken after ceil(k/2) and after
+// k missed rounds.
+func TestHeartbeatReportsSuspectThenFailed(t *testing.T) {
 	r, a := newLeader(4)
 	a.Patience = RoundsMax
 	now := Time(1e9)
 	wakes := map[int]Bitmap{}
 	for i := range 9 {
-		f, _, wake, sent := a.Beat(now, r, nil)
+		f, _, wake, sent := a.Heartbeat(now, r, nil)
 		if !sent {
 			t.Fatalf("round %d was not sent", i)
 		}
 		if wake&WakeRounds != 0 {
-			wakes[i] = a.Suspects.Or(a.Fallen)
+			wakes[i] = a.Suspects.Or(a.Failed)
 		}
 		replyFrom(a, &f, time.Microsecond, 1, 2)
 		if i == 0 {
@@ -212,8 +212,8 @@ func TestBeatReportsSuspectThenFailed(t *testing.T) {
 		}
 		now = now.Add(testInterval)
 	}
-	if len(wakes) != 2 || wakes[4] != Of(3) || wakes[6] != Of(3) || a.Fallen != Of(3) {
-		t.Errorf("woken in rounds %v, failed members %v", wakes, a.Fallen)
+	if len(wakes) != 2 || wakes[4] != Of(3) || wakes[6] != Of(3) || a.Failed != Of(3) {
+		t.Errorf("woken in rounds %v, failed members %v", wakes, a.Failed)
 	}
 }
 
@@ -226,7 +226,7 @@ func TestSilenceNeedsWitnesses(t *testing.T) {
 		now := Time(1e9)
 		var rounds []Bitmap
 		for range rapid.IntRange(1, 40).Draw(t, "rounds") {
-			f, _, wake, sent := a.Beat(now, r, nil)
+			f, _, wake, sent := a.Heartbeat(now, r, nil)
 			if !sent {
 				return
 			}
@@ -246,8 +246,8 @@ func TestSilenceNeedsWitnesses(t *testing.T) {
 						missed++
 					}
 				}
-				if a.Suspects.Has(s) != (missed >= 3) || a.Fallen.Has(s) != (missed >= k && Quorum(witnesses, a.New)) {
-					t.Fatalf("slot %d missed %d rounds with witnesses %v; suspects %v, failed %v", s, missed, witnesses, a.Suspects, a.Fallen)
+				if a.Suspects.Has(s) != (missed >= 3) || a.Failed.Has(s) != (missed >= k && Quorum(witnesses, a.New)) {
+					t.Fatalf("slot %d missed %d rounds with witnesses %v; suspects %v, failed %v", s, missed, witnesses, a.Suspects, a.Failed)
 				}
 			}
 			if !Quorum(witnesses, a.New) && wake&WakeRounds == 0 {
@@ -271,25 +271,25 @@ func TestLongSilenceNeedsNoWitnesses(t *testing.T) {
 	r, a := newLeader(5)
 	now := Time(1e9)
 	for round := range uint16(history + 2) {
-		f, _, _, _ := a.Beat(now, r, nil)
-		if a.Fallen.Has(4) != (round >= history) || !a.Fallen.Minus(Of(4)).Empty() {
-			t.Fatalf("after %d rounds the failed members are %v", round, a.Fallen)
+		f, _, _, _ := a.Heartbeat(now, r, nil)
+		if a.Failed.Has(4) != (round >= history) || !a.Failed.Minus(Of(4)).Empty() {
+			t.Fatalf("after %d rounds the failed members are %v", round, a.Failed)
 		}
 		replyFrom(a, &f, time.Microsecond, 1+round%3, 1+(round+1)%3)
 		now = now.Add(testInterval)
 	}
 }
 
-// TestBeatDestinationsAndLeases checks that removed nodes receive heartbeats for a limited time, and that no lease is
-// extended if it is withheld or if there is no quorum.
-func TestBeatDestinationsAndLeases(t *testing.T) {
+// TestHeartbeatDestinationsAndLeases checks that removed nodes receive heartbeats for a limited time, and that no lease
+// is extended if it is withheld or if there is no quorum.
+func TestHeartbeatDestinationsAndLeases(t *testing.T) {
 	r, a := newLeader(4)
 	a.New, a.Parted, a.Tell, a.Withheld = Of(0, 1, 2), Of(3), 2, Of(2)
 	now := Time(1e9)
 	for round, want := range []struct{ to, heard Bitmap }{
 		{Of(0, 1, 2, 3), Bitmap{}}, {Of(0, 1, 2, 3), Of(0, 1)}, {Of(0, 1, 2), Of(0, 1)}, {Of(0, 1, 2), Bitmap{}},
 	} {
-		f, to, _, _ := a.Beat(now, r, nil)
+		f, to, _, _ := a.Heartbeat(now, r, nil)
 		if to != want.to || f.Ask.Heard1 != want.heard {
 			t.Errorf("round %d: to %v, heard %v", round+1, to, f.Ask.Heard1)
 		}
@@ -302,15 +302,16 @@ func TestBeatDestinationsAndLeases(t *testing.T) {
 	}
 }
 
-// TestBeatPassesDownUpperLease checks that a heartbeat carries the epoch and the remaining lease of the level above.
-func TestBeatPassesDownUpperLease(t *testing.T) {
+// TestHeartbeatPassesDownUpperLease checks that a heartbeat carries the epoch and the remaining lease of the level
+// above.
+func TestHeartbeatPassesDownUpperLease(t *testing.T) {
 	r, a := newLeader(1)
 	a.Upper = 1
 	upper := &Register{State: RegisterMember, Epoch: 77, EpochDigest: 78, LeaseUntil: Time(1e9).Add(20 * time.Millisecond), UpperUntil: MaxTime}
-	if f, _, _, _ := a.Beat(1e9, r, upper); f.Ask.UpperUS != 20_000 || f.Ask.Epoch != 77 || f.Ask.EpochDigest != 78 {
+	if f, _, _, _ := a.Heartbeat(1e9, r, upper); f.Ask.UpperUS != 20_000 || f.Ask.Epoch != 77 || f.Ask.EpochDigest != 78 {
 		t.Errorf("got an upper lease of %d us, epoch %d, digest %d", f.Ask.UpperUS, f.Ask.Epoch, f.Ask.EpochDigest)
 	}
-	if f, _, _, _ := a.Beat(Time(1e9).Add(30*time.Millisecond), r, upper); f.Ask.UpperUS != 0 {
+	if f, _, _, _ := a.Heartbeat(Time(1e9).Add(30*time.Millisecond), r, upper); f.Ask.UpperUS != 0 {
 		t.Errorf("got an upper lease of %d us after it expired", f.Ask.UpperUS)
 	}
 }
@@ -322,18 +323,18 @@ func TestRestartedHeartbeatsGetKRounds(t *testing.T) {
 	now, asking := Time(1e9), a.Asking
 	for again := range 3 {
 		sent := uint32(0)
-		for ; a.Beating != 0 && sent < 64; now = now.Add(testInterval) {
-			if _, _, _, left := a.Beat(now, r, nil); left {
+		for ; a.Heartbeating != 0 && sent < 64; now = now.Add(testInterval) {
+			if _, _, _, left := a.Heartbeat(now, r, nil); left {
 				sent++
 			}
 		}
 		if sent < a.Rounds || sent > 2*a.Rounds {
 			t.Errorf("attempt %d: %d heartbeats without a quorum, want about %d", again, sent, a.Rounds)
 		}
-		r.AgentAt = now
-		a.apply(&Command{
-			Kind: CommandBeat, Ballot: asking.Ballot, Seq: asking.Seq, New: asking.New,
-			Old: asking.Old, WindowNS: asking.WindowNS, Now: 1, Beats: asking.Beats,
+		r.DaemonAt = now
+		a.apply(&Operation{
+			Kind: OperationHeartbeat, Ballot: asking.Ballot, Seq: asking.Seq, New: asking.New,
+			Old: asking.Old, WindowNS: asking.WindowNS, Now: 1, Heartbeats: asking.Heartbeats,
 		})
 	}
 }
@@ -345,7 +346,7 @@ func TestRemovedNodesGetHeartbeats(t *testing.T) {
 	a.Parted, a.Tell = Of(7), 1
 	a.Seq, a.Old = 6, a.New
 	for round, addressed := range []bool{true, false} {
-		_, to, _, sent := a.Beat(Time(1e9).Add(time.Duration(round)*testInterval), r, nil)
+		_, to, _, sent := a.Heartbeat(Time(1e9).Add(time.Duration(round)*testInterval), r, nil)
 		if !sent || to.Has(7) != addressed {
 			t.Errorf("round %d: sent = %v; addressed to the removed node = %v, want %v", round+1, sent, to.Has(7), addressed)
 		}
@@ -361,11 +362,11 @@ func TestLateFirstViewKeepsItsLeader(t *testing.T) {
 	var f Frame
 	for range 10 {
 		now = now.Add(testInterval)
-		f, _, _, _ = a.Beat(now, r, nil)
+		f, _, _, _ = a.Heartbeat(now, r, nil)
 	}
 	replyFrom(a, &f, time.Microsecond, 1)
-	a.Committed, a.Ordered = a.Seq, 1
-	if _, _, _, sent := a.Beat(now.Add(2*time.Microsecond), r, nil); !sent {
+	a.Committed, a.Requested = a.Seq, 1
+	if _, _, _, sent := a.Heartbeat(now.Add(2*time.Microsecond), r, nil); !sent {
 		t.Error("the leader gives up instead of announcing the decision")
 	}
 }
@@ -376,23 +377,23 @@ func TestLateFirstViewGivesMembersKRounds(t *testing.T) {
 	r, a := newLeader(3)
 	a.Began, a.Committed = a.Seq, 0
 	now := Time(1e9)
-	beat := func(repliers ...uint16) {
-		f, _, _, _ := a.Beat(now, r, nil)
+	heartbeat := func(repliers ...uint16) {
+		f, _, _, _ := a.Heartbeat(now, r, nil)
 		replyFrom(a, &f, time.Microsecond, repliers...)
 		now = now.Add(testInterval)
-		r.AgentAt = now
+		r.DaemonAt = now
 	}
 	for range history + 1 {
-		beat()
+		heartbeat()
 	}
-	beat(1)
-	decision := Command{Kind: CommandBeat, Ballot: a.Ballot, Seq: a.Seq, New: a.New, Old: a.Old, WindowNS: a.WindowNS, Beats: a.Beats}
-	decision.Beats.Committed = a.Seq
+	heartbeat(1)
+	decision := Operation{Kind: OperationHeartbeat, Ballot: a.Ballot, Seq: a.Seq, New: a.New, Old: a.Old, WindowNS: a.WindowNS, Heartbeats: a.Heartbeats}
+	decision.Heartbeats.Committed = a.Seq
 	a.apply(&decision)
 	for missed := range a.Rounds + 1 {
-		if failed := a.Sweep(now, 0, 0).Fallen.Has(2); failed != (missed == a.Rounds) {
+		if failed := a.Sweep(now, 0, 0).Failed.Has(2); failed != (missed == a.Rounds) {
 			t.Errorf("after %d missed rounds since the decision, the silent member has failed: %v", missed, failed)
 		}
-		beat(1)
+		heartbeat(1)
 	}
 }

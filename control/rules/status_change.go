@@ -2,23 +2,23 @@ package rules
 
 // heartbeatStatus is the information in a heartbeat, apart from the view, that the daemon displays or acts on.
 type heartbeatStatus struct {
-	beatAt   Time
-	leader   uint16
-	epoch    uint64
-	interval uint32
-	valid    bool // whether the upper lease is running
-	stale    Bitmap
-	frozen   uint32
+	heartbeatAt Time
+	leader      uint16
+	epoch       uint64
+	interval    uint32
+	valid       bool // whether the upper lease is running
+	stale       Bitmap
+	frozen      uint32
 }
 
 // statusChanged reports whether the last heartbeat changed the status. The first heartbeat does not count as a change.
 // Neither does a new leader while a view is being voted on, because the daemon will wake up for that view anyway.
 func (r *Register) statusChanged(before heartbeatStatus) bool {
 	after := r.heartbeatStatus()
-	if before.beatAt == 0 {
+	if before.heartbeatAt == 0 {
 		return false
 	}
-	after.beatAt = before.beatAt
+	after.heartbeatAt = before.heartbeatAt
 	if r.Accepted.Seq != r.decidedSeq() {
 		after.leader = before.leader
 	}
@@ -27,7 +27,7 @@ func (r *Register) statusChanged(before heartbeatStatus) bool {
 
 func (r *Register) heartbeatStatus() heartbeatStatus {
 	return heartbeatStatus{
-		beatAt: r.BeatAt, leader: r.Leader(), epoch: r.Epoch, interval: r.IntervalUS,
-		valid: r.BeatAt < r.UpperUntil, stale: r.Stale, frozen: r.Frozen,
+		heartbeatAt: r.HeartbeatAt, leader: r.Leader(), epoch: r.Epoch, interval: r.IntervalUS,
+		valid: r.HeartbeatAt < r.UpperUntil, stale: r.Stale, frozen: r.Frozen,
 	}
 }

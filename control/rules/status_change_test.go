@@ -10,9 +10,9 @@ func TestHeartbeatWakesDaemonOnlyOnChange(t *testing.T) {
 	r := member()
 	r.Level, r.UpperUntil, r.Epoch = 0, MaxTime, 7
 	round, now := uint64(0), Time(interval)
-	beat := func(ballot Ballot, change func(*Ask)) Wake {
+	heartbeat := func(ballot Ballot, change func(*Ask)) Wake {
 		round, now = round+1, now+interval
-		f := request(KindBeat, ballot, round)
+		f := request(KindHeartbeat, ballot, round)
 		f.Ask.Heard1, f.Ask.Epoch, f.Ask.UpperUS = Of(1), 7, 5000
 		change(&f.Ask)
 		return r.Receive(now, f).Wake
@@ -42,7 +42,7 @@ func TestHeartbeatWakesDaemonOnlyOnChange(t *testing.T) {
 		{"another leader", NewBallot(1, 3, 2), later, WakeNews},
 		{"the same leader", NewBallot(1, 3, 2), later, 0},
 	} {
-		if got := beat(c.ballot, c.change); got != c.want {
+		if got := heartbeat(c.ballot, c.change); got != c.want {
 			t.Errorf("%d, %s: wake %b, want %b: %+v", i, c.name, got, c.want, r.heartbeatStatus())
 		}
 	}

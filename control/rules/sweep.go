@@ -33,7 +33,7 @@ type Sweep struct {
 	Over     uint64 // the completed rounds that count for failure detection
 	Accusing uint64 // the subset of Over up to the last round that a quorum answered
 	Suspects Bitmap // the members that have missed at least SuspectAt such rounds in a row
-	Fallen   Bitmap // the failed members, which have missed at least k and are in Judged
+	Failed   Bitmap // the failed members, which have missed at least k and are in Judged
 	Accused  Bitmap // the failed members whose leases have certainly expired
 	Doubtful Bitmap // the members that have missed the last round in Over
 	QuorumAt uint64 // the last round that a quorum answered
@@ -74,7 +74,7 @@ func (t *Tally) Sweep(now Time, level uint8, self uint16) (s Sweep) {
 			s.Judged.Set(m)
 		}
 		if missed >= k && s.Judged.Has(m) {
-			s.Fallen.Set(m)
+			s.Failed.Set(m)
 			if t.memberLeaseEnded(now, m) {
 				s.Accused.Set(m)
 			}

@@ -19,38 +19,38 @@ type Asking struct {
 	Latest    uint64 // the highest round in which a member first voted for the proposal
 	Quorate   uint64 // the value of Latest when the quorum was reached; 0 until then
 
-	Beats
-	Beating   uint32 // 1 while heartbeats are being sent
-	Ordered   uint32 // 1 if the daemon has requested an immediate heartbeat
-	Away      uint32 // 1 if the tally has resigned (FlagAway), which is final for Ballot
-	_         uint32
-	DueAt     Time     // when the next heartbeat is due
-	Suspects  Bitmap   // Sweep.Suspects at the last heartbeat
-	Fallen    Bitmap   // Sweep.Fallen at the last heartbeat
-	QuorumAt  uint64   // the last round that a quorum answered
-	Attended  uint64   // the last round at which no work was waiting, or after which the daemon ran
-	ReportAt  Time     // when the daemon was last woken for a child group's report
-	Relayed   Bitmap   // the members whose latest reply arrived only through a relay
-	Doubtful  Bitmap   // the members that get retries of the last round (see Retries)
-	Helpers   Bitmap   // the members that can serve as relays for those retries
-	Frozen    Bitmap   // the paused VMs, whose latest reply came from their host
-	Counted   uint64   // the rounds that count for failure detection; bit i is round Round-i
-	CountedAt Time     // the send time of the last counted round
-	SentAt    [64]Time // the send time of each round, indexed by its number modulo 64
+	Heartbeats
+	Heartbeating uint32 // 1 while heartbeats are being sent
+	Requested    uint32 // 1 if the daemon has requested an immediate heartbeat
+	Away         uint32 // 1 if the tally has resigned (FlagAway), which is final for Ballot
+	_            uint32
+	DueAt        Time     // when the next heartbeat is due
+	Suspects     Bitmap   // Sweep.Suspects at the last heartbeat
+	Failed       Bitmap   // Sweep.Failed at the last heartbeat
+	QuorumAt     uint64   // the last round that a quorum answered
+	Attended     uint64   // the last round at which no work was waiting, or after which the daemon ran
+	ReportAt     Time     // when the daemon was last woken for a child group's report
+	Relayed      Bitmap   // the members whose latest reply arrived only through a relay
+	Doubtful     Bitmap   // the members that get retries of the last round (see Retries)
+	Helpers      Bitmap   // the members that can serve as relays for those retries
+	Frozen       Bitmap   // the paused VMs, whose latest reply came from their host
+	Counted      uint64   // the rounds that count for failure detection; bit i is round Round-i
+	CountedAt    Time     // the send time of the last counted round
+	SentAt       [64]Time // the send time of each round, indexed by its number modulo 64
 }
 
 // Heard is the reply history of one slot under Asking.Ballot, which the leader uses for failure detection. It has the
 // layout of struct rc_heard in bpf/state/maps.h.
 type Heard struct {
-	Round      uint64           // the highest round answered
-	Answered   uint64           // the answered rounds; bit i is round Round-i
-	InTime     uint64           // the rounds answered within WindowNS and without a higher promise
-	Entered    uint64           // the last round before the member entered the view
-	Rails      [RailsMax]uint64 // the highest round answered on each rail
-	EchoAt     Time             // the arrival time of the last heartbeat reply or promise
-	AnswerAt   Time             // the arrival time of the last timely probe reply, under any ballot
-	AgentAgeMS uint32           // the daemon's age in the latest reply; NoAgent if the daemon has exited
-	Strayed    uint32           // 1 if the latest reply shows a promise to a higher ballot
+	Round       uint64           // the highest round answered
+	Answered    uint64           // the answered rounds; bit i is round Round-i
+	InTime      uint64           // the rounds answered within WindowNS and without a higher promise
+	Entered     uint64           // the last round before the member entered the view
+	Rails       [RailsMax]uint64 // the highest round answered on each rail
+	ReplyAt     Time             // the arrival time of the last heartbeat reply or promise
+	AnswerAt    Time             // the arrival time of the last timely probe reply, under any ballot
+	DaemonAgeMS uint32           // the daemon's age in the latest reply; NoDaemon if the daemon has exited
+	Strayed     uint32           // 1 if the latest reply shows a promise to a higher ballot
 }
 
 // Aligned shifts history, which is Answered or InTime, so that bit i stands for round newest-i.
@@ -64,25 +64,25 @@ func (h *Heard) Aligned(history, newest uint64) uint64 {
 // Member holds the latest reply from one slot under any ballot. Most fields are copied from Reply. It has the layout of
 // struct rc_member in bpf/state/maps.h. Only the daemon writes Expected, State and Name.
 type Member struct {
-	Version    uint32 // a sequence lock that is odd while the kernel writes
-	State      uint32 // a view.State, for tools that read the BPF map
-	Expected   uint64 // the slot's incarnation in the roster; zero if the slot is empty
-	Round      uint64 // the round of the latest reply
-	EchoAt     Time   // the arrival time of the latest reply
-	Promised   Ballot
-	Accepted   Proposal
-	Committed  uint64
-	Roster     uint64
-	RTTNS      uint64 // the round-trip time of the latest reply
-	SilenceUS  uint32
-	AgentAgeMS uint32
-	Health     uint16
-	WireMin    uint8
-	WireMax    uint8
-	_          uint32
-	Below      Report
-	Keys       KeyIDs
-	Name       [64]byte // the node's name, padded with zeros
+	Version     uint32 // a sequence lock that is odd while the kernel writes
+	State       uint32 // a view.State, for tools that read the BPF map
+	Expected    uint64 // the slot's incarnation in the roster; zero if the slot is empty
+	Round       uint64 // the round of the latest reply
+	ReplyAt     Time   // the arrival time of the latest reply
+	Promised    Ballot
+	Accepted    Proposal
+	Committed   uint64
+	Roster      uint64
+	RTTNS       uint64 // the round-trip time of the latest reply
+	SilenceUS   uint32
+	DaemonAgeMS uint32
+	Health      uint16
+	WireMin     uint8
+	WireMax     uint8
+	_           uint32
+	Below       Report
+	Keys        KeyIDs
+	Name        [64]byte // the node's name, padded with zeros
 }
 
 // Tally tracks the votes, promises and liveness of a group's members on the node that sends requests to them. Receive
@@ -107,7 +107,7 @@ func (t *Tally) Receive(now Time, f *Frame) Outcome {
 		return t.recordPausedReply(now, f, h)
 	}
 	switch f.Kind {
-	case KindEcho:
+	case KindReply:
 		if t.Ballot == 0 || t.Preparing != 0 {
 			return Outcome{Reason: ReasonNotAsking}
 		}
@@ -158,17 +158,17 @@ func (t *Tally) countHeartbeatReply(now Time, f *Frame, m *Member, h *Heard) Out
 		}
 		switch answered := h.Answered>>back&1 == 1; {
 		case answered && byRail:
-			return Outcome{Reason: ReasonEchoRepeated}
+			return Outcome{Reason: ReasonReplyRepeated}
 		case answered:
 			return Outcome{Reason: ReasonReplayed}
 		}
 		h.Answered |= 1 << back
 		h.InTime |= inTime << back
-		h.EchoAt = now
+		h.ReplyAt = now
 	}
-	o := Outcome{Reason: ReasonEchoTaken}
+	o := Outcome{Reason: ReasonReplyTaken}
 	if f.Flags&FlagRelay != 0 {
-		o.Reason = ReasonRelayedEcho
+		o.Reason = ReasonRelayedReply
 	}
 	if f.Reply.Promised > t.Ballot {
 		o.Wake |= t.recordOutbid(f.Reply.Promised)
@@ -246,16 +246,16 @@ func (t *Tally) recordOutbid(by Ballot) Wake {
 // recordAnswer stores the contents of a member's latest reply.
 func (t *Tally) recordAnswer(now Time, f *Frame, m *Member, h *Heard) {
 	r := &f.Reply
-	h.EchoAt, h.AgentAgeMS, h.Strayed = now, r.AgentAgeMS, 0
+	h.ReplyAt, h.DaemonAgeMS, h.Strayed = now, r.DaemonAgeMS, 0
 	t.Frozen.Clear(f.From)
 	if r.Health&HealthOrphaned != 0 {
-		h.AgentAgeMS = NoAgent
+		h.DaemonAgeMS = NoDaemon
 	}
 	if r.Promised > t.Ballot {
 		h.Strayed = 1
 	}
-	m.Round, m.EchoAt, m.RTTNS = f.Round, now, uint64(now-f.Sent)
+	m.Round, m.ReplyAt, m.RTTNS = f.Round, now, uint64(now-f.Sent)
 	m.Promised, m.Accepted, m.Committed, m.Roster = r.Promised, r.Accepted, r.Committed, r.Roster
-	m.SilenceUS, m.AgentAgeMS = r.SilenceUS, r.AgentAgeMS
+	m.SilenceUS, m.DaemonAgeMS = r.SilenceUS, r.DaemonAgeMS
 	m.Health, m.WireMin, m.WireMax, m.Below, m.Keys = r.Health, r.WireMin, r.WireMax, r.Below, r.Keys
 }

@@ -36,19 +36,19 @@ func TestTallyRejectsInvalidReplies(t *testing.T) {
 		modify    func(t *Tally, f *Frame)
 		want      Reason
 	}{
-		{"a slot out of range", false, KindEcho, func(_ *Tally, f *Frame) { f.From = Slots }, ReasonBadSlot},
-		{"an empty slot", false, KindEcho, func(_ *Tally, f *Frame) { f.From = 5 }, ReasonBadSlot},
-		{"a heartbeat reply to an inactive tally", false, KindEcho, func(t *Tally, _ *Frame) { t.Ballot = 0 }, ReasonNotAsking},
-		{"a heartbeat reply to a candidate", true, KindEcho, func(*Tally, *Frame) {}, ReasonNotAsking},
+		{"a slot out of range", false, KindReply, func(_ *Tally, f *Frame) { f.From = Slots }, ReasonBadSlot},
+		{"an empty slot", false, KindReply, func(_ *Tally, f *Frame) { f.From = 5 }, ReasonBadSlot},
+		{"a heartbeat reply to an inactive tally", false, KindReply, func(t *Tally, _ *Frame) { t.Ballot = 0 }, ReasonNotAsking},
+		{"a heartbeat reply to a candidate", true, KindReply, func(*Tally, *Frame) {}, ReasonNotAsking},
 		{"a promise to a leader", false, KindPromise, func(*Tally, *Frame) {}, ReasonNotAsking},
-		{"a heartbeat reply for another ballot", false, KindEcho, func(_ *Tally, f *Frame) { f.Ballot++ }, ReasonStale},
-		{"a heartbeat reply for an unsent round", false, KindEcho, func(_ *Tally, f *Frame) { f.Round = 51 }, ReasonStale},
+		{"a heartbeat reply for another ballot", false, KindReply, func(_ *Tally, f *Frame) { f.Ballot++ }, ReasonStale},
+		{"a heartbeat reply for an unsent round", false, KindReply, func(_ *Tally, f *Frame) { f.Round = 51 }, ReasonStale},
 		{"a promise to another ballot", true, KindPromise, func(_ *Tally, f *Frame) { f.Ballot-- }, ReasonStale},
-		{"a heartbeat reply from another incarnation", false, KindEcho, func(_ *Tally, f *Frame) { f.Reply.Incarnation = 9 }, ReasonStranger},
+		{"a heartbeat reply from another incarnation", false, KindReply, func(_ *Tally, f *Frame) { f.Reply.Incarnation = 9 }, ReasonStranger},
 		{"a promise from another incarnation", true, KindPromise, func(_ *Tally, f *Frame) { f.Reply.Incarnation = 9 }, ReasonStranger},
 		{"a probe reply from another incarnation", false, KindAnswer, func(_ *Tally, f *Frame) { f.Reply.Incarnation = 9 }, ReasonStranger},
 		{"a late probe reply", false, KindAnswer, func(_ *Tally, f *Frame) { f.Sent = 8999 }, ReasonStale},
-		{"a beat", false, KindBeat, func(*Tally, *Frame) {}, ReasonBadKind},
+		{"a beat", false, KindHeartbeat, func(*Tally, *Frame) {}, ReasonBadKind},
 	} {
 		a, f := newTally(c.preparing), reply(c.kind, 1, 50)
 		c.modify(a, f)
@@ -56,7 +56,7 @@ func TestTallyRejectsInvalidReplies(t *testing.T) {
 		if o.Reason != c.want {
 			t.Errorf("%s: %v", c.name, o.Reason)
 		}
-		if !a.Votes.Empty() || !a.Promises.Empty() || a.Heard[1].Answered != 0 || a.Heard[1].EchoAt != 0 || a.Heard[1].AnswerAt != 0 {
+		if !a.Votes.Empty() || !a.Promises.Empty() || a.Heard[1].Answered != 0 || a.Heard[1].ReplyAt != 0 || a.Heard[1].AnswerAt != 0 {
 			t.Errorf("%s: counted", c.name)
 		}
 		if o.Wake != 0 {
@@ -80,14 +80,14 @@ func TestTallyCountsOnlyMatchingVotes(t *testing.T) {
 		{2, func(f *Frame) { f.Round = 49 }, WakeQuorum}, // a reply to an earlier round completes the quorum
 		{1, nil, 0}, // the quorum is reported only once
 	} {
-		f := reply(KindEcho, c.from, 50)
+		f := reply(KindReply, c.from, 50)
 		if c.from == 1 && i > 1 {
 			f.Round = 48
 		}
 		if c.say != nil {
 			c.say(f)
 		}
-		if o := a.Receive(10_000, f); o.Reason != ReasonEchoTaken || o.Wake != c.wake {
+		if o := a.Receive(10_000, f); o.Reason != ReasonReplyTaken || o.Wake != c.wake {
 			t.Errorf("step %d: %v wake %b votes %v", i, o.Reason, o.Wake, a.Votes)
 		}
 		if quorate := a.Quorate == 50; quorate != (i >= 5) {
@@ -116,7 +116,7 @@ func TestQuorateIsRoundOfDecidingVotes(t *testing.T) {
 		a := newTally(false) // The last round sent is 50.
 		a.New, a.Old = Of(0, 1, 2, 3, 4), Of(0, 1, 2, 3, 4)
 		for _, v := range c.votes {
-			a.Receive(10_000, reply(KindEcho, v.from, v.round))
+			a.Receive(10_000, reply(KindReply, v.from, v.round))
 		}
 		if a.Quorate != c.want {
 			t.Errorf("%s: quorate %d, want %d", c.name, a.Quorate, c.want)
@@ -139,7 +139,7 @@ func TestTallyRequiresJointQuorum(t *testing.T) {
 		a := newTally(false)
 		a.New, a.Old = c.new, c.old
 		for _, s := range c.votes {
-			a.Receive(10_000, reply(KindEcho, s, 50))
+			a.Receive(10_000, reply(KindReply, s, 50))
 		}
 		if a.Quorate != c.want {
 			t.Errorf("%s: quorate %d", c.name, a.Quorate)
@@ -164,9 +164,9 @@ func TestTallyHistory(t *testing.T) {
 			}
 			took := rapid.SampledFrom([]Time{0, 999, 1000, 1001, 5000}).Draw(t, "took")
 			late := took > 1000
-			f := reply(KindEcho, 2, round)
+			f := reply(KindReply, 2, round)
 			f.Sent = 10_000 - took
-			want := ReasonEchoTaken
+			want := ReasonReplyTaken
 			switch {
 			case newest >= 64 && round <= newest-64:
 				want = ReasonStale
@@ -176,7 +176,7 @@ func TestTallyHistory(t *testing.T) {
 			if o := a.Receive(10_000, f); o.Reason != want {
 				t.Fatalf("round %d after %d: %v, want %v", round, newest, o.Reason, want)
 			}
-			if want == ReasonEchoTaken {
+			if want == ReasonReplyTaken {
 				answered[round], inTime[round] = true, !late
 				newest = max(newest, round)
 			}
@@ -233,29 +233,29 @@ func TestTallyIgnoresRefusalAfterPromise(t *testing.T) {
 }
 
 func TestTallyKeepsLatestReply(t *testing.T) {
-	a, f := newTally(false), reply(KindEcho, 2, 50)
-	f.Reply.Committed, f.Reply.Roster, f.Reply.SilenceUS, f.Reply.AgentAgeMS, f.Reply.Health = 5, 9, 11, 12, 13
+	a, f := newTally(false), reply(KindReply, 2, 50)
+	f.Reply.Committed, f.Reply.Roster, f.Reply.SilenceUS, f.Reply.DaemonAgeMS, f.Reply.Health = 5, 9, 11, 12, 13
 	f.Reply.Below = Report{Seq: 3}
 	a.Receive(10_000, f)
 	m, h := a.Members[2], a.Heard[2]
-	if h.EchoAt != 10_000 || h.AgentAgeMS != 12 || h.Strayed != 0 || m.Round != 50 || m.EchoAt != 10_000 || m.RTTNS != 500 ||
-		m.Committed != 5 || m.Roster != 9 || m.SilenceUS != 11 || m.AgentAgeMS != 12 || m.Health != 13 || m.Below.Seq != 3 {
+	if h.ReplyAt != 10_000 || h.DaemonAgeMS != 12 || h.Strayed != 0 || m.Round != 50 || m.ReplyAt != 10_000 || m.RTTNS != 500 ||
+		m.Committed != 5 || m.Roster != 9 || m.SilenceUS != 11 || m.DaemonAgeMS != 12 || m.Health != 13 || m.Below.Seq != 3 {
 		t.Errorf("noted %+v", m)
 	}
-	old := reply(KindEcho, 2, 48) // This reply was reordered, so its contents are outdated.
+	old := reply(KindReply, 2, 48) // This reply was reordered, so its contents are outdated.
 	old.Reply.Committed, old.Reply.Roster = 4, 8
 	old.Reply.Promised = testBallot + 1
 	a.Receive(10_100, old)
-	if m, h = a.Members[2], a.Heard[2]; m.Committed != 5 || m.Roster != 9 || m.Round != 50 || h.EchoAt != 10_100 || h.Strayed != 0 {
+	if m, h = a.Members[2], a.Heard[2]; m.Committed != 5 || m.Roster != 9 || m.Round != 50 || h.ReplyAt != 10_100 || h.Strayed != 0 {
 		t.Errorf("after a reordered reply: %+v, %+v", m, h)
 	}
-	stray := reply(KindEcho, 2, 50)
+	stray := reply(KindReply, 2, 50)
 	stray.Reply.Promised = testBallot + 1
 	a.Heard[2].Answered = 0
 	if a.Receive(10_150, stray); a.Heard[2].Strayed != 1 {
 		t.Errorf("after a reply with a higher promise: %+v", a.Heard[2])
 	}
-	if a.Receive(10_200, reply(KindAnswer, 3, 0)); a.Heard[3].AnswerAt != 10_200 || a.Heard[3].EchoAt != 0 {
+	if a.Receive(10_200, reply(KindAnswer, 3, 0)); a.Heard[3].AnswerAt != 10_200 || a.Heard[3].ReplyAt != 0 {
 		t.Errorf("after a probe reply: %+v", a.Heard[3])
 	}
 }
@@ -263,18 +263,18 @@ func TestTallyKeepsLatestReply(t *testing.T) {
 // TestExitedDaemonIsStaleImmediately checks that a member whose daemon has exited is stale in the next heartbeat.
 // Members must still show the real age of the last stamp, which decides when a stale member is removed.
 func TestExitedDaemonIsStaleImmediately(t *testing.T) {
-	tally := Tally{Asking: Asking{Ballot: NewBallot(0, 1, 0), Round: 1, New: Of(0, 1), Old: Of(0, 1), Beats: Beats{StaleMS: 3000}}}
+	tally := Tally{Asking: Asking{Ballot: NewBallot(0, 1, 0), Round: 1, New: Of(0, 1), Old: Of(0, 1), Heartbeats: Heartbeats{StaleMS: 3000}}}
 	tally.Members[1].Expected = 7
 	for _, c := range []struct {
 		health uint16
 		stale  Bitmap
 	}{{3, Bitmap{}}, {3 | HealthOrphaned, Of(1)}, {3, Bitmap{}}} {
-		f := Frame{Kind: KindEcho, From: 1, Ballot: tally.Ballot, Round: tally.Round, Reply: Reply{Incarnation: 7, AgentAgeMS: 12, Health: c.health}}
-		if o := tally.Receive(1, &f); o.Reason != ReasonEchoTaken {
+		f := Frame{Kind: KindReply, From: 1, Ballot: tally.Ballot, Round: tally.Round, Reply: Reply{Incarnation: 7, DaemonAgeMS: 12, Health: c.health}}
+		if o := tally.Receive(1, &f); o.Reason != ReasonReplyTaken {
 			t.Fatalf("echo: %+v", o)
 		}
-		if got := tally.staleMembers(); got != c.stale || tally.Members[1].AgentAgeMS != 12 {
-			t.Errorf("health %#x: stale %v, last stamp %d ms ago", c.health, got, tally.Members[1].AgentAgeMS)
+		if got := tally.staleMembers(); got != c.stale || tally.Members[1].DaemonAgeMS != 12 {
+			t.Errorf("health %#x: stale %v, last stamp %d ms ago", c.health, got, tally.Members[1].DaemonAgeMS)
 		}
 		tally.Round++
 	}

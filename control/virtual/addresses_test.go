@@ -28,8 +28,8 @@ func TestAddressOfWithoutNetwork(t *testing.T) {
 // applyCount creates or resizes a cluster to count VMs, and returns the new table and the last two bytes of each VM's
 // address.
 func applyCount(t *Table, n *Network, name string, count int, taken ...netip.Addr) (*Table, []string, error) {
-	next, err := t.Give(&Order{
-		Kind: OrderApply, Spec: &Spec{Name: name, Count: count, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30}, Network: *n, Taken: taken,
+	next, err := t.Give(&Command{
+		Kind: CommandApply, Spec: &Spec{Name: name, Count: count, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30}, Network: *n, Taken: taken,
 	})
 	if err != nil {
 		return t, nil, err
@@ -60,7 +60,7 @@ func TestNewVMsGetFreeAddresses(t *testing.T) {
 	for _, next := range []string{"0.7", "0.9", "0.10", "0.11", "0.7", "0.9"} { // The allocation wraps around.
 		expect("ci", 1, next)
 		var err error
-		if table, err = table.Give(&Order{Kind: OrderDelete, Names: "ci"}); err != nil {
+		if table, err = table.Give(&Command{Kind: CommandDelete, Names: "ci"}); err != nil {
 			t.Fatal(err)
 		}
 	}

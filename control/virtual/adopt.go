@@ -28,9 +28,9 @@ type Claim struct {
 	Excerpt *Table // Excerpt is the result of Table.Excerpt.
 }
 
-// NewAdoption returns the order with which a node adopts different VMs of one virtual cluster. The first claim supplies
-// the cluster's spec. The VMs travel in Order.Key.
-func NewAdoption(node string, claims []Claim) *Order {
+// NewAdoption returns the command with which a node adopts different VMs of one virtual cluster. The first claim
+// supplies the cluster's spec. The VMs travel in Command.Key.
+func NewAdoption(node string, claims []Claim) *Command {
 	all := &Table{Clusters: slices.Clone(claims[0].Excerpt.Clusters), Records: &Records{}}
 	c := &all.Clusters[0]
 	c.Machines = nil
@@ -42,7 +42,7 @@ func NewAdoption(node string, claims []Claim) *Order {
 		edits = append(edits, claim.Excerpt.Records.Runs...)
 	}
 	encoded := all.withAdopted(c, edits).Encode()
-	return &Order{Kind: OrderAdopt, Host: node, Names: c.Name, Key: base64.StdEncoding.EncodeToString(encoded)}
+	return &Command{Kind: CommandAdopt, Host: node, Names: c.Name, Key: base64.StdEncoding.EncodeToString(encoded)}
 }
 
 // withAdopted completes a table after VMs with the given records have been appended to its cluster c.
@@ -56,9 +56,9 @@ func (t *Table) withAdopted(c *Cluster, edits recordEdits) *Table {
 	return t.withEdits(edits)
 }
 
-// adopt applies an OrderAdopt. A VM that the table knows is replaced only if it has no host (V1) and the claim has a newer
-// disk. A delayed duplicate therefore changes nothing, and revives no deleted VM.
-func (t *Table) adopt(o *Order) (*Table, error) {
+// adopt applies a CommandAdopt. A VM that the table knows is replaced only if it has no host (V1) and the claim has a
+// newer disk. A delayed duplicate therefore changes nothing, and revives no deleted VM.
+func (t *Table) adopt(o *Command) (*Table, error) {
 	encoded, _ := base64.StdEncoding.DecodeString(o.Key) // Parse rejects the remains of invalid text.
 	from, err := Parse(encoded)
 	if err != nil || len(from.Clusters) != 1 {

@@ -7,8 +7,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// adoptionOf returns the order that adopts the named VMs from their hosts.
-func adoptionOf(t *testing.T, table *Table, names ...string) Order {
+// adoptionOf returns the command that adopts the named VMs from their hosts.
+func adoptionOf(t *testing.T, table *Table, names ...string) Command {
 	var claims []Claim
 	for _, name := range names {
 		c, m := table.Machine(name)
@@ -23,7 +23,7 @@ func adoptionOf(t *testing.T, table *Table, names ...string) Order {
 
 func TestAdoptionRestoresVMs(t *testing.T) {
 	lost := recordedTable(t, hostsOf(2, 2, 8, 64<<30))
-	lost = mustApply(t, lost, reportDisk(lost, "db1", 1, false), Order{Kind: OrderStop, Names: "db2"})
+	lost = mustApply(t, lost, reportDisk(lost, "db1", 1, false), Command{Kind: CommandStop, Names: "db2"})
 	empty := new(Table).WithRecords(smallNetwork.Addresses)
 	got := mustApply(t, empty, adoptionOf(t, lost, "db3", "db2"), adoptionOf(t, lost, "db1", "db3"))
 
@@ -37,7 +37,7 @@ func TestAdoptionRestoresVMs(t *testing.T) {
 	if diff := cmp.Diff([]Cluster{want}, got.Clusters) + cmp.Diff(wantRecords, gotRecords, cmp.AllowUnexported(Record{})); diff != "" {
 		t.Errorf("the adopted VMs differ (-want +got):\n%s", diff)
 	}
-	if _, m := mustApply(t, got, Order{Kind: OrderScale, Names: "db", Count: 4}).Machine("db4"); m.ID != 4 {
+	if _, m := mustApply(t, got, Command{Kind: CommandScale, Names: "db", Count: 4}).Machine("db4"); m.ID != 4 {
 		t.Errorf("the next VM gets the ID %d", m.ID)
 	}
 }
@@ -45,7 +45,7 @@ func TestAdoptionRestoresVMs(t *testing.T) {
 func TestAdoptionRevivesNoDeletedVM(t *testing.T) {
 	table := recordedTable(t, hostsOf(2, 2, 8, 64<<30))
 	delayed := adoptionOf(t, table, "db1", "db2")
-	table = mustApply(t, table, Order{Kind: OrderDelete, Names: "db"})
+	table = mustApply(t, table, Command{Kind: CommandDelete, Names: "db"})
 	if next, err := table.Give(&delayed); next != table || err != nil {
 		t.Errorf("a deleted VM is back: %+v, %v", next, err)
 	}
@@ -60,14 +60,14 @@ func TestAdoptionReplacesOnlyReleasedVMWithOlderDisk(t *testing.T) {
 	if mustApply(t, snapshot, adoption) != snapshot {
 		t.Fatal("the VM is taken from a host that may run it")
 	}
-	stopped := mustApply(t, snapshot, Order{Kind: OrderStop, Names: "db1"})
-	adopted := mustApply(t, stopped, Order{Kind: OrderRelease, Names: "db1", Host: m.Host, Version: stopped.Version}, adoption)
+	stopped := mustApply(t, snapshot, Command{Kind: CommandStop, Names: "db1"})
+	adopted := mustApply(t, stopped, Command{Kind: CommandRelease, Names: "db1", Host: m.Host, Version: stopped.Version}, adoption)
 	_, got := adopted.Machine("db1")
 	diff := cmp.Diff(Machine{ID: m.ID, Number: 1, Disk: "other"}, *got) + cmp.Diff(recordNamed(lost, "db1").Disk, recordNamed(adopted, "db1").Disk)
 	if diff != "" {
 		t.Errorf("the adopted VM differs (-want +got):\n%s", diff)
 	}
-	if stopped = mustApply(t, adopted, Order{Kind: OrderStop, Names: "db1"}); mustApply(t, stopped, adoption) != stopped {
+	if stopped = mustApply(t, adopted, Command{Kind: CommandStop, Names: "db1"}); mustApply(t, stopped, adoption) != stopped {
 		t.Error("a delayed duplicate undoes a later command")
 	}
 }
@@ -76,16 +76,16 @@ func TestAdoptionReplacesNoOtherVM(t *testing.T) {
 	adoption := adoptionOf(t, recordedTable(t, hostsOf(2, 2, 8, 64<<30)), "db1")
 	empty := new(Table).WithRecords(smallNetwork.Addresses)
 	for name, want := range map[string]string{"db": "has that name", "web": "duplicate ID"} {
-		table := mustApply(t, empty, Order{Kind: OrderCreate, Spec: spec(name, 1), Key: "another key"})
+		table := mustApply(t, empty, Command{Kind: CommandCreate, Spec: spec(name, 1), Key: "another key"})
 		if _, err := table.Give(&adoption); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("with a new cluster %s, the adoption gives %v, want %s", name, err, want)
 		}
-		if _, m := mustApply(t, table, Order{Kind: OrderDelete, Names: name}, adoption).Machine("db1"); m == nil {
+		if _, m := mustApply(t, table, Command{Kind: CommandDelete, Names: name}, adoption).Machine("db1"); m == nil {
 			t.Errorf("db1 is not adopted after the deletion of %s", name)
 		}
 	}
 	for _, key := range []string{"", "not base64", adoption.Key[:20]} {
-		if _, err := empty.Give(&Order{Kind: OrderAdopt, Key: key}); err == nil {
+		if _, err := empty.Give(&Command{Kind: CommandAdopt, Key: key}); err == nil {
 			t.Errorf("the description %q is accepted", key)
 		}
 	}

@@ -56,10 +56,10 @@ func (t *Table) afterMigrations(without uint64) []Cluster {
 }
 
 // Unneeded returns an error if o is a host's request for a balancing move that no longer improves the spread, for
-// example because other hosts moved their VMs first. It returns nil for all other orders, which
+// example because other hosts moved their VMs first. It returns nil for all other commands, which
 // include the requests of a drained host.
-func (t *Table) Unneeded(o *Order, hosts []Host) error {
-	rebalances := o.Kind == OrderMove && o.Host != "" && o.To != ""
+func (t *Table) Unneeded(o *Command, hosts []Host) error {
+	rebalances := o.Kind == CommandMove && o.Host != "" && o.To != ""
 	if rebalances && !t.isDrained(o.Host) && t.Better(o.Names, hosts) != o.To {
 		return fmt.Errorf("%.80s is not a better host for %.80s than %.80s", o.To, o.Names, o.Host)
 	}

@@ -14,7 +14,7 @@ func TestBalancingConverges(t *testing.T) {
 		hosts := hostsOf(3+r.IntN(5), 8, 24, 64<<30)
 		table := new(Table)
 		for i := range 1 + r.IntN(3) {
-			table = mustApply(t, table, Order{Kind: OrderCreate, Spec: spec(fmt.Sprintf("vc%c", 'a'+i), 1+r.IntN(2*len(hosts)))})
+			table = mustApply(t, table, Command{Kind: CommandCreate, Spec: spec(fmt.Sprintf("vc%c", 'a'+i), 1+r.IntN(2*len(hosts)))})
 		}
 		table = table.Place(hosts)
 		gone := 1 + r.IntN(2)
@@ -24,7 +24,7 @@ func TestBalancingConverges(t *testing.T) {
 		table = table.Place(hosts[gone:]).Place(hosts)
 		for _, h := range hosts {
 			for i := range table.Clusters {
-				table = mustApply(t, table, Order{Kind: OrderRun, Names: table.Clusters[i].Name, Host: h.Name, Version: h.Incarnation})
+				table = mustApply(t, table, Command{Kind: CommandRun, Names: table.Clusters[i].Name, Host: h.Name, Version: h.Incarnation})
 			}
 		}
 		withoutStandby := func() (n int) {
@@ -48,8 +48,8 @@ func TestBalancingConverges(t *testing.T) {
 					seed, moves, o, err, moving.Unneeded(o, hosts))
 			}
 			_, m := moving.Machine(o.Names)
-			if table = mustApply(t, moving, Order{
-				Kind: OrderMoved, Names: o.Names, Host: o.Host, Version: m.Since,
+			if table = mustApply(t, moving, Command{
+				Kind: CommandMoved, Names: o.Names, Host: o.Host, Version: m.Since,
 			}).Place(hosts); withoutStandby() > before {
 				t.Fatalf("seed %d: %+v cost %d VMs their standby host", seed, o, withoutStandby()-before)
 			}
@@ -71,12 +71,12 @@ func TestBalancingConverges(t *testing.T) {
 }
 
 // firstBetter returns the balancing order for the first VM that has a better host, or nil.
-func firstBetter(table *Table, hosts []Host) *Order {
+func firstBetter(table *Table, hosts []Host) *Command {
 	for _, c := range table.Clusters {
 		for i := range c.Machines {
 			m := &c.Machines[i]
 			if to := table.Better(c.MachineName(m), hosts); to != "" {
-				return &Order{Kind: OrderMove, Names: c.MachineName(m), Host: m.Host, To: to}
+				return &Command{Kind: CommandMove, Names: c.MachineName(m), Host: m.Host, To: to}
 			}
 		}
 	}

@@ -6,7 +6,7 @@ import "testing"
 func TestLeftCountsStandbyReservations(t *testing.T) {
 	host := func(name string) Host { return Host{Home: Home{Name: name}, CPUs: 4, Memory: 4 << 30} }
 	hosts := []Host{host("b"), host("a")}
-	table, err := (&Table{}).Give(&Order{Kind: OrderCreate, Spec: &Spec{Name: "mpi", Count: 1, Kernel: "/vmlinuz", CPUs: 3, Memory: 1 << 30}})
+	table, err := (&Table{}).Give(&Command{Kind: CommandCreate, Spec: &Spec{Name: "mpi", Count: 1, Kernel: "/vmlinuz", CPUs: 3, Memory: 1 << 30}})
 	if err != nil {
 		t.Fatal(err)
 	}

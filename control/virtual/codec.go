@@ -295,7 +295,7 @@ func (r *reader) cluster(hosts []string) (c Cluster) {
 	return c
 }
 
-// check returns an error if the table violates an invariant that all orders and placements preserve.
+// check returns an error if the table violates an invariant that all commands and placements preserve.
 func (t *Table) check() error {
 	used := make(map[string]bool)
 	seenIDs := make(map[uint64]bool)

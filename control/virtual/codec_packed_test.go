@@ -8,7 +8,7 @@ import (
 
 // tableWithEveryField returns a table whose first VMs use every field of Machine. It has count further VMs.
 func tableWithEveryField(t testing.TB, count int) *Table {
-	table := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: spec("a", 4)}, Order{Kind: OrderCreate, Spec: spec("b", count)})
+	table := mustApply(t, new(Table), Command{Kind: CommandCreate, Spec: spec("a", 4)}, Command{Kind: CommandCreate, Spec: spec("b", count)})
 	table.Hosts = []Home{{"h1", 1, 1}, {"h2", 2, 1}, {Name: "h3"}}
 	table.Clusters[0].Machines = []Machine{
 		{ID: 3, Number: 2, Host: "h1", Next: "h2", Moving: true, Since: 1 << 63},

@@ -17,7 +17,7 @@ package virtual
 // may have an odd N. Such a migration is still safe, but its transfer is protected instead of its handover.
 //
 // A copy must not continue if the VM has run elsewhere since the copy was paused (V7). A table shows that by Disk,
-// because every host that loses a VM without reporting OrderMoved is recorded there. This includes a destination that
+// because every host that loses a VM without reporting CommandMoved is recorded there. This includes a destination that
 // fails in the state "handed over", because no other host can know whether it had started the guest.
 
 // CopyAction is what a host must do with its paused copy of a guest.
@@ -31,7 +31,7 @@ const (
 )
 
 // handOver assigns a migrating VM to its destination, and keeps the source's capacity for the source's paused copy. The
-// new Since makes all reports about the transfer obsolete. No other order can use that number, because the table that
+// new Since makes all reports about the transfer obsolete. No other command can use that number, because the table that
 // started the migration already had a higher version than Since.
 func (m *Machine) handOver() {
 	m.Host, m.Next = m.Next, m.Host

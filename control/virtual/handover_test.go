@@ -11,9 +11,9 @@ import (
 func TestHandoverDecidesWhichCopyContinues(t *testing.T) {
 	const from, to = "cn00001", "cn00003"
 	hosts := hostsOf(3, 3, 2, 4<<30)
-	table := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: spec("mpi", 1)}).Place(hosts)
+	table := mustApply(t, new(Table), Command{Kind: CommandCreate, Spec: spec("mpi", 1)}).Place(hosts)
 	hosts[0].CPUs, hosts[0].Memory = 0, 0 // A drained host offers nothing.
-	apply := func(before *Table, o Order) *Table {
+	apply := func(before *Table, o Command) *Table {
 		t.Helper()
 		o.Version = before.Clusters[0].Machines[0].Since
 		next := mustApply(t, before, o).Place(hosts)
@@ -26,30 +26,30 @@ func TestHandoverDecidesWhichCopyContinues(t *testing.T) {
 	without := func(table *Table, host string) *Table {
 		return table.At(func(h Home) bool { return h.Name != host })
 	}
-	transferring := apply(apply(table, Order{Kind: OrderDrain, Names: from}), Order{Kind: OrderMove, Names: "mpi1", To: to})
+	transferring := apply(apply(table, Command{Kind: CommandDrain, Names: from}), Command{Kind: CommandMove, Names: "mpi1", To: to})
 	migration := transferring.Clusters[0].Machines[0].Since
-	handedOver := apply(transferring, Order{Kind: OrderMoved, Names: "mpi1", Host: from, To: to})
-	returned := apply(handedOver, Order{Kind: OrderMoved, Names: "mpi1", Host: to})
+	handedOver := apply(transferring, Command{Kind: CommandMoved, Names: "mpi1", Host: from, To: to})
+	returned := apply(handedOver, Command{Kind: CommandMoved, Names: "mpi1", Host: to})
 	for _, c := range []struct {
 		name                string
 		table               *Table
 		source, destination CopyAction
 	}{
 		{"transferring", transferring, KeepCopy, KeepCopy},
-		{"canceled", apply(transferring, Order{Kind: OrderStay, Names: "mpi1", Host: from}), ResumeCopy, DiscardCopy},
-		{"destination drained", apply(transferring, Order{Kind: OrderDrain, Names: to}), ResumeCopy, DiscardCopy},
+		{"canceled", apply(transferring, Command{Kind: CommandStay, Names: "mpi1", Host: from}), ResumeCopy, DiscardCopy},
+		{"destination drained", apply(transferring, Command{Kind: CommandDrain, Names: to}), ResumeCopy, DiscardCopy},
 		{"destination lost before the handover", without(transferring, to), ResumeCopy, DiscardCopy},
 		{"source lost before the handover", without(transferring, from), DiscardCopy, DiscardCopy},
-		{"handed over by an old root", apply(transferring, Order{Kind: OrderMoved, Names: "mpi1", Host: from}), DiscardCopy, ResumeCopy},
+		{"handed over by an old root", apply(transferring, Command{Kind: CommandMoved, Names: "mpi1", Host: from}), DiscardCopy, ResumeCopy},
 		{"handed over", handedOver, KeepCopy, ResumeCopy},
-		{"late cancellation", mustApply(t, handedOver, Order{Kind: OrderStay, Names: "mpi1", Host: from, Version: migration}), KeepCopy, ResumeCopy},
-		{"moved again after the handover", apply(handedOver, Order{Kind: OrderMove, Names: "mpi1", To: "cn00002"}), KeepCopy, ResumeCopy},
+		{"late cancellation", mustApply(t, handedOver, Command{Kind: CommandStay, Names: "mpi1", Host: from, Version: migration}), KeepCopy, ResumeCopy},
+		{"moved again after the handover", apply(handedOver, Command{Kind: CommandMove, Names: "mpi1", To: "cn00002"}), KeepCopy, ResumeCopy},
 		{"source lost after the handover", without(handedOver, from), DiscardCopy, ResumeCopy},
 		{"destination lost after the handover", without(handedOver, to), DiscardCopy, DiscardCopy},
-		{"stopped after the handover", apply(handedOver, Order{Kind: OrderStop, Names: "mpi1"}), DiscardCopy, DiscardCopy},
-		{"taken, or canceled too late", apply(handedOver, Order{Kind: OrderStay, Names: "mpi1", Host: to}), DiscardCopy, ResumeCopy},
+		{"stopped after the handover", apply(handedOver, Command{Kind: CommandStop, Names: "mpi1"}), DiscardCopy, DiscardCopy},
+		{"taken, or canceled too late", apply(handedOver, Command{Kind: CommandStay, Names: "mpi1", Host: to}), DiscardCopy, ResumeCopy},
 		{"returned", returned, ResumeCopy, DiscardCopy},
-		{"late handover", mustApply(t, returned, Order{Kind: OrderMoved, Names: "mpi1", Host: from, To: to, Version: migration}),
+		{"late handover", mustApply(t, returned, Command{Kind: CommandMoved, Names: "mpi1", Host: from, To: to, Version: migration}),
 			ResumeCopy, DiscardCopy},
 	} {
 		m := &c.table.Clusters[0].Machines[0]
@@ -64,11 +64,11 @@ func TestHandoverDecidesWhichCopyContinues(t *testing.T) {
 // migration is ordered in a table with the given version.
 func migrate(t *testing.T, s *Spec, hosts []Host, version uint64) (transferring, handedOver *Table) {
 	t.Helper()
-	table := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: s}).Place(hosts)
+	table := mustApply(t, new(Table), Command{Kind: CommandCreate, Spec: s}).Place(hosts)
 	table.Version = version
-	transferring = mustApply(t, table, Order{Kind: OrderMove, Names: "mpi1", To: "cn00003"}).Place(hosts)
+	transferring = mustApply(t, table, Command{Kind: CommandMove, Names: "mpi1", To: "cn00003"}).Place(hosts)
 	transferring.Version++ // The root does this for each table that it proposes.
-	moved := Order{Kind: OrderMoved, Names: "mpi1", Host: "cn00001", To: "cn00003", Version: transferring.Clusters[0].Machines[0].Since}
+	moved := Command{Kind: CommandMoved, Names: "mpi1", Host: "cn00001", To: "cn00003", Version: transferring.Clusters[0].Machines[0].Since}
 	return transferring, mustApply(t, transferring, moved).Place(hosts)
 }
 
@@ -78,10 +78,10 @@ func TestUnfitSourceKeepsItsCopy(t *testing.T) {
 		"no storage": func(table *Table, source *Host) *Table { source.NoStorage = true; return table },
 		"too small":  func(table *Table, source *Host) *Table { source.Memory = 1; return table },
 		"drained": func(table *Table, source *Host) *Table {
-			return mustApply(t, table, Order{Kind: OrderDrain, Names: source.Name})
+			return mustApply(t, table, Command{Kind: CommandDrain, Names: source.Name})
 		},
 		"capacity wanted": func(table *Table, _ *Host) *Table {
-			return mustApply(t, table, Order{Kind: OrderCreate, Spec: spec("other", 2)})
+			return mustApply(t, table, Command{Kind: CommandCreate, Spec: spec("other", 2)})
 		},
 	} {
 		for _, version := range []uint64{10, 11} {
@@ -101,7 +101,7 @@ func TestUnfitSourceKeepsItsCopy(t *testing.T) {
 
 // TestMigrationIsRedirectedOnlyIfSafe checks in which states an operator can name another destination.
 func TestMigrationIsRedirectedOnlyIfSafe(t *testing.T) {
-	hosts, redirect := hostsOf(3, 3, 2, 4<<30), Order{Kind: OrderMove, Names: "mpi1", To: "cn00002"}
+	hosts, redirect := hostsOf(3, 3, 2, 4<<30), Command{Kind: CommandMove, Names: "mpi1", To: "cn00002"}
 	for _, image := range []string{"/image", ""} {
 		s := spec("mpi", 1)
 		s.Image, s.Kernel = image, "/vmlinuz"

@@ -9,15 +9,15 @@ import (
 )
 
 // In a live migration, the source host copies the VM's state to Next and pauses the VM. Only then is the transfer
-// reported with OrderMoved. The table that includes this order assigns the VM to Next. Neither host runs the VM until
+// reported with CommandMoved. The table that includes this order assigns the VM to Next. Neither host runs the VM until
 // that table is decided, and the source resumes the VM only if a table assigns it to the source again. At most one host
 // therefore runs the VM at any time, whichever host fails. Each report identifies its migration by Machine.Since, so a
 // delayed report cannot affect a later migration. handover.go has the rules for the two paused copies.
 
-// move applies an OrderMove to the VM. It starts a live migration if an operator has named a destination, or if the
+// move applies a CommandMove to the VM. It starts a live migration if an operator has named a destination, or if the
 // VM's own host asks for one. In the latter case the destination may be left for Place to choose. If no destination
 // is named, a VM without a host is allowed to start on any host, provided that it is known to lose no disk.
-func (m *Machine) move(c *Cluster, r *Record, o *Order, version uint64) {
+func (m *Machine) move(c *Cluster, r *Record, o *Command, version uint64) {
 	to := cmp.Or(o.To, m.Next)
 	fromOtherHost := o.Host != "" && o.Host != m.Host
 	underWay := m.Moving && (m.Next == to || o.To == "")
@@ -41,16 +41,16 @@ func (r *Record) IsPortable(c *Cluster) bool { return c.Image == "" || r.Disk.Sh
 // without an image (see MayHaveRestarted).
 func (m *Machine) mayRedirect(c *Cluster) bool { return !m.InHandover() && c.Image != "" }
 
-// startsMigrations reports whether the order requests live migrations.
-func (o *Order) startsMigrations() bool { return o.Kind == OrderMove && o.To+o.Host != "" }
+// startsMigrations reports whether the command requests live migrations.
+func (o *Command) startsMigrations() bool { return o.Kind == CommandMove && o.To+o.Host != "" }
 
 // endMove applies a report on the outcome of the current migration.
-func (m *Machine) endMove(o *Order) {
+func (m *Machine) endMove(o *Command) {
 	switch {
 	case !m.Moving || m.Host != o.Host || m.Since != o.Version:
-	case o.Kind == OrderMoved && o.To == m.Next:
+	case o.Kind == CommandMoved && o.To == m.Next:
 		m.handOver()
-	case o.Kind == OrderMoved:
+	case o.Kind == CommandMoved:
 		m.Host, m.Next, m.Moving = m.Next, "", false
 	default:
 		m.Next, m.Moving = "", false
@@ -58,7 +58,7 @@ func (m *Machine) endMove(o *Order) {
 }
 
 // withValidDestinations returns the table with all migrations canceled whose destination is not in hosts. Give does not
-// validate the destination, so a new order may name any host.
+// validate the destination, so a new command may name any host.
 func (t *Table) withValidDestinations(hosts map[string]int) *Table {
 	return t.withoutMigrations(func(m *Machine) bool { _, found := hosts[m.Next]; return !found })
 }
@@ -83,9 +83,9 @@ func (t *Table) withoutMigrations(excluded func(*Machine) bool) *Table {
 	return &n
 }
 
-// Stays returns an error that explains why a VM named by the move order o will not be migrated. t must be the table
+// Stays returns an error that explains why a VM named by the move command o will not be migrated. t must be the table
 // that results from o. It returns nil if all VMs can move, or if o requests no live migration.
-func (t *Table) Stays(o *Order, hosts []Host) error {
+func (t *Table) Stays(o *Command, hosts []Host) error {
 	if !o.startsMigrations() {
 		return nil
 	}
@@ -126,8 +126,8 @@ func (t *Table) Stays(o *Order, hosts []Host) error {
 	return nil
 }
 
-// drain applies an OrderDrain or OrderUndrain.
-func (t *Table) drain(o *Order) (*Table, error) {
+// drain applies a CommandDrain or CommandUndrain.
+func (t *Table) drain(o *Command) (*Table, error) {
 	names, err := hostlist.Expand(o.Names)
 	if err == nil && (len(names) == 0 || len(o.Names) > HostsMax) {
 		err = fmt.Errorf("the list has %d names in %d bytes, but needs at least one name and at most %d bytes", len(names), len(o.Names), HostsMax)
@@ -139,9 +139,9 @@ func (t *Table) drain(o *Order) (*Table, error) {
 	for _, name := range names {
 		at, isDrained := slices.BinarySearch(drained, name)
 		switch {
-		case isDrained && o.Kind == OrderUndrain:
+		case isDrained && o.Kind == CommandUndrain:
 			drained = slices.Delete(drained, at, at+1)
-		case !isDrained && o.Kind == OrderDrain:
+		case !isDrained && o.Kind == CommandDrain:
 			drained = slices.Insert(drained, at, name)
 		}
 	}

@@ -85,13 +85,13 @@ func (t *Table) HasLostData(c *Cluster, m *Machine) bool {
 	return r.Lost != 0 || r.isLeftBehind(c, m)
 }
 
-// Finds reports whether an OrderFound names the newest disk of the VM m, which has the record r.
-func (o *Order) Finds(r *Record, m *Machine) bool {
+// Finds reports whether a CommandFound names the newest disk of the VM m, which has the record r.
+func (o *Command) Finds(r *Record, m *Machine) bool {
 	isNewest := o.Disk.Identity == r.Identity && !o.Disk.Disk.IsOlderThan(&r.Disk)
 	return isNewest && r.Disk.IsLocal() && m.DiskHost() == o.To && !r.isRestoring(m)
 }
 
-// followDisk applies an OrderFound to the record.
+// followDisk applies a CommandFound to the record.
 func (r *Record) followDisk(d *DiskReport) {
 	if d.Blank {
 		r.noteLoss(r.Disk.Serial)
@@ -99,8 +99,8 @@ func (r *Record) followDisk(d *DiskReport) {
 	r.Disk, r.Marks = d.Disk, r.Marks&^marksOfPlace
 }
 
-// followDisk applies an OrderFound to the VM. If another host has the VM, that host must release it first.
-func (m *Machine) followDisk(o *Order, version uint64) {
+// followDisk applies a CommandFound to the VM. If another host has the VM, that host must release it first.
+func (m *Machine) followDisk(o *Command, version uint64) {
 	if m.Host != "" && m.Host != o.Host && !m.Stopped {
 		m.halt(version, Failure{1, m.Host, diskIsElsewhere})
 	}

@@ -50,11 +50,11 @@ func TestLossShowsWithoutAnyReport(t *testing.T) {
 		t.Error("the placement does not show the loss")
 	}
 	_, m := table.Machine("db1")
-	table = mustApply(t, table, Order{Kind: OrderRun, Names: "db1", Host: m.Host, Version: table.Home(m.Host).Incarnation})
+	table = mustApply(t, table, Command{Kind: CommandRun, Names: "db1", Host: m.Host, Version: table.Home(m.Host).Incarnation})
 	if !table.HasLostData(table.Machine("db1")) {
 		t.Error("the run does not show the loss")
 	}
-	first.Kind, first.To = OrderFound, m.Host
+	first.Kind, first.To = CommandFound, m.Host
 	if mustApply(t, table, first) != table {
 		t.Error("the VM returns to a disk that it has left")
 	}
@@ -64,17 +64,17 @@ func TestDiskIsNotMissingDuringItsRestore(t *testing.T) {
 	hosts := hostsOf(2, 2, 8, 64<<30)
 	table := recordedTable(t, hosts)
 	report := reportDisk(table, "db1", 1, false)
-	table = mustApply(t, table, report, Order{Kind: OrderRestore, Names: "db1", To: report.Host})
+	table = mustApply(t, table, report, Command{Kind: CommandRestore, Names: "db1", To: report.Host})
 	report.Disk.Missing = true
 	if mustApply(t, table, report) != table {
 		t.Error("the disk counts as missing during the restore")
 	}
 	found := reportDisk(table, "db1", 1, false)
-	found.Kind, found.To, found.Host = OrderFound, report.Host, "other"
+	found.Kind, found.To, found.Host = CommandFound, report.Host, "other"
 	if mustApply(t, table, found) != table {
 		t.Error("the VM follows its previous disk during the restore")
 	}
-	if r := recordNamed(mustApply(t, table, Order{Kind: OrderStart, Names: "db1"}, report), "db1"); r.Marks != MarkMissing {
+	if r := recordNamed(mustApply(t, table, Command{Kind: CommandStart, Names: "db1"}, report), "db1"); r.Marks != MarkMissing {
 		t.Errorf("after a failed restore and a start, the record is %+v", r)
 	}
 }

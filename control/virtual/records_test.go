@@ -17,7 +17,7 @@ var smallNetwork = Network{Addresses: netip.MustParsePrefix("10.78.0.0/24")}
 func recordedTable(t *testing.T, hosts []Host) *Table {
 	s := &Spec{Name: "db", Count: 3, Image: "/i", CPUs: 1, Memory: 1 << 30}
 	empty := new(Table).WithRecords(smallNetwork.Addresses)
-	return mustApply(t, empty, Order{Kind: OrderCreate, Spec: s, Key: "key", Network: smallNetwork}).Place(hosts)
+	return mustApply(t, empty, Command{Kind: CommandCreate, Spec: s, Key: "key", Network: smallNetwork}).Place(hosts)
 }
 
 func always(*Cluster, *Machine, *Record) bool { return true }
@@ -25,11 +25,11 @@ func always(*Cluster, *Machine, *Record) bool { return true }
 func recordNamed(table *Table, name string) Record { return table.RecordOf(table.Machine(name)) }
 
 // reportDisk returns the report of a VM's host on a local disk.
-func reportDisk(table *Table, name string, serial uint32, blank bool) Order {
+func reportDisk(table *Table, name string, serial uint32, blank bool) Command {
 	_, m := table.Machine(name)
 	disk := Disk{Serial: serial, Image: "/i", Checksum: strings.Repeat("0", ChecksumMax), Bytes: 20 << 30}
 	report := &DiskReport{Identity: recordNamed(table, name).Identity, Disk: disk, Ran: true, Blank: blank}
-	return Order{Kind: OrderDisk, Names: name, Host: m.Host, Disk: report}
+	return Command{Kind: CommandDisk, Names: name, Host: m.Host, Disk: report}
 }
 
 // TestNoRemovalLetsHostsDeleteDisks also covers hosts of release 0.8, for which a mark on an ended VM means a deletion.
@@ -37,7 +37,7 @@ func TestNoRemovalLetsHostsDeleteDisks(t *testing.T) {
 	table := recordedTable(t, nil)
 	smaller := table.Clusters[0].Spec
 	smaller.Count = 2
-	for _, o := range []Order{{Kind: OrderApply, Spec: &smaller}, {Kind: OrderScale, Names: "db", Count: 2}, {Kind: OrderDelete, Names: "db3"}} {
+	for _, o := range []Command{{Kind: CommandApply, Spec: &smaller}, {Kind: CommandScale, Names: "db", Count: 2}, {Kind: CommandDelete, Names: "db3"}} {
 		next := mustApply(t, table, o)
 		r, found := next.Records.find(3)
 		if !found || r.Ended == 0 || r.Marks != 0 || r.Identity != recordNamed(table, "db3").Identity {
@@ -51,8 +51,8 @@ func TestNoRemovalLetsHostsDeleteDisks(t *testing.T) {
 
 func TestOlderTableGivesNewIdentities(t *testing.T) {
 	old := recordedTable(t, nil)
-	first := mustApply(t, old, Order{Kind: OrderScale, Names: "db", Count: 4, Key: "first"})
-	second := mustApply(t, old, Order{Kind: OrderScale, Names: "db", Count: 4, Key: "second"})
+	first := mustApply(t, old, Command{Kind: CommandScale, Names: "db", Count: 4, Key: "first"})
+	second := mustApply(t, old, Command{Kind: CommandScale, Names: "db", Count: 4, Key: "second"})
 	if a, b := recordNamed(first, "db4").Identity, recordNamed(second, "db4").Identity; a == b {
 		t.Errorf("two VMs with the same name and ID have the identity %+v", a)
 	}
@@ -60,7 +60,7 @@ func TestOlderTableGivesNewIdentities(t *testing.T) {
 
 func TestLossOutlastsItsVM(t *testing.T) {
 	table := recordedTable(t, hostsOf(2, 2, 8, 64<<30))
-	table = mustApply(t, table, reportDisk(table, "db3", 1, false), reportDisk(table, "db3", 2, true), Order{Kind: OrderDelete, Names: "db"})
+	table = mustApply(t, table, reportDisk(table, "db3", 1, false), reportDisk(table, "db3", 2, true), Command{Kind: CommandDelete, Names: "db"})
 	if r, _ := table.Records.find(3); r.Ended == 0 || r.Lost != 1 {
 		t.Errorf("the record of the deleted VM has forgotten the loss: %+v", r)
 	}
@@ -72,10 +72,10 @@ func TestLatestDecisionOnUnusableDiskWins(t *testing.T) {
 	unusable.Disk.Unusable = true
 	table = mustApply(t, table, reportDisk(table, "db1", 1, false), unusable)
 	for _, step := range []struct {
-		kind OrderKind
+		kind CommandKind
 		want Marks
-	}{{OrderMove, 0}, {OrderAbandon, MarkReplace}, {OrderAccept, MarkAccept}, {OrderStop, 0}} {
-		table = mustApply(t, table, Order{Kind: step.kind, Names: "db"})
+	}{{CommandMove, 0}, {CommandAbandon, MarkReplace}, {CommandAccept, MarkAccept}, {CommandStop, 0}} {
+		table = mustApply(t, table, Command{Kind: step.kind, Names: "db"})
 		got := []Marks{recordNamed(table, "db1").Marks, recordNamed(table, "db2").Marks}
 		if want := []Marks{MarkUnusable | step.want, 0}; !slices.Equal(got, want) {
 			t.Errorf("after %s, the marks are %v, want %v", step.kind, got, want)
@@ -92,8 +92,8 @@ func TestOlderLeaderCarriesRecords(t *testing.T) {
 	if !bytes.Equal(old.Encode(), table.Encode()) || old.check() != nil {
 		t.Fatalf("an older release reads another table: %v", old.check())
 	}
-	changed := mustGive(t, mustGive(t, &old, Order{Kind: OrderDelete, Names: "db2"}), Order{Kind: OrderCreate, Spec: spec("web", 1), Key: "web"})
-	back, err := Parse(mustGive(t, changed, Order{Kind: OrderAway, Host: "cn00001"}).Encode())
+	changed := mustGive(t, mustGive(t, &old, Command{Kind: CommandDelete, Names: "db2"}), Command{Kind: CommandCreate, Spec: spec("web", 1), Key: "web"})
+	back, err := Parse(mustGive(t, changed, Command{Kind: CommandAway, Host: "cn00001"}).Encode())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func TestOlderLeaderCarriesRecords(t *testing.T) {
 	}
 }
 
-func mustGive(t *testing.T, table *Table, o Order) *Table {
+func mustGive(t *testing.T, table *Table, o Command) *Table {
 	t.Helper()
 	next, err := table.Give(&o)
 	if err != nil {
@@ -117,17 +117,17 @@ func mustGive(t *testing.T, table *Table, o Order) *Table {
 
 func TestLargerNetworkKeepsAddresses(t *testing.T) {
 	create := func(table *Table, name string, count int, in Network) *Table {
-		return mustApply(t, table, Order{Kind: OrderCreate, Spec: spec(name, count), Network: in})
+		return mustApply(t, table, Command{Kind: CommandCreate, Spec: spec(name, count), Network: in})
 	}
 	before := create(new(Table).WithRecords(smallNetwork.Addresses), "db", 4, smallNetwork)
 	for range 3 { // The IDs wrap around the network.
-		before = mustApply(t, create(before, "job", 166, smallNetwork), Order{Kind: OrderDelete, Names: "job"})
+		before = mustApply(t, create(before, "job", 166, smallNetwork), Command{Kind: CommandDelete, Names: "job"})
 	}
 	before = create(before, "web", 8, smallNetwork)
 	for _, network := range []string{"10.78.0.0/23", "10.64.0.0/12", "10.99.0.0/24"} {
 		next := Network{Addresses: netip.MustParsePrefix(network)}
 		table, owners := create(before, "new", 240, next), map[netip.Addr]string{}
-		table = mustApply(t, table, Order{Kind: OrderStop, Names: "db1"}, Order{Kind: OrderStart, Names: "db1", Network: next})
+		table = mustApply(t, table, Command{Kind: CommandStop, Names: "db1"}, Command{Kind: CommandStart, Names: "db1", Network: next})
 		for _, c := range table.Clusters {
 			for _, m := range c.Machines {
 				name := c.MachineName(&m)
@@ -157,7 +157,7 @@ func TestDiskIsRecordedOnlyByItsHost(t *testing.T) {
 	if mustApply(t, table, blank) != table {
 		t.Error("a disk counts as the newest before the VM is known to have run with it")
 	}
-	table = mustApply(t, table, Order{Kind: OrderRun, Names: "db1", Host: blank.Host, Version: table.Home(blank.Host).Incarnation})
+	table = mustApply(t, table, Command{Kind: CommandRun, Names: "db1", Host: blank.Host, Version: table.Home(blank.Host).Incarnation})
 	foreign := reportDisk(table, "db1", 2, true)
 	foreign.Disk.Identity.Salt++
 	if mustApply(t, table, foreign) != table {
@@ -169,12 +169,12 @@ func TestDiskIsRecordedOnlyByItsHost(t *testing.T) {
 	}
 	restored := reportDisk(table, "db1", 3, false)
 	restored.Disk.From = 1
-	for _, remedy := range []Order{{Kind: OrderDismiss, Names: "db"}, restored} {
+	for _, remedy := range []Command{{Kind: CommandDismiss, Names: "db"}, restored} {
 		if r := recordNamed(mustApply(t, table, remedy), "db1"); r.Lost != 0 {
 			t.Errorf("after %s, the record is %+v", remedy.Kind, r)
 		}
 	}
-	if r := recordNamed(mustApply(t, table, Order{Kind: OrderDismiss, Names: "db1"}, blank), "db1"); r.Lost != 0 {
+	if r := recordNamed(mustApply(t, table, Command{Kind: CommandDismiss, Names: "db1"}, blank), "db1"); r.Lost != 0 {
 		t.Errorf("a repeated report undoes the dismissal: %+v", r)
 	}
 }
@@ -185,7 +185,7 @@ func TestVMFollowsItsDisk(t *testing.T) {
 	table = mustApply(t, table, reportDisk(table, "db1", 2, false))
 	found := reportDisk(table, "db1", 1, false)
 	_, other := table.Machine("db2")
-	found.Kind, found.To, found.Host = OrderFound, found.Host, other.Host
+	found.Kind, found.To, found.Host = CommandFound, found.Host, other.Host
 	if mustApply(t, table, found) != table {
 		t.Error("the VM follows an old disk")
 	}
@@ -194,13 +194,13 @@ func TestVMFollowsItsDisk(t *testing.T) {
 	if _, m := table.Machine("db1"); m.Host != found.To || !m.Stopped {
 		t.Errorf("the VM has left its host before a release: %+v", m)
 	}
-	for _, kind := range []OrderKind{OrderStart, OrderStop, OrderStart} {
-		table = mustApply(t, table, Order{Kind: kind, Names: "db1"}).Place(hosts)
+	for _, kind := range []CommandKind{CommandStart, CommandStop, CommandStart} {
+		table = mustApply(t, table, Command{Kind: kind, Names: "db1"}).Place(hosts)
 		if _, m := table.Machine("db1"); !m.Stopped {
 			t.Fatalf("after a %s, the VM runs without its disk: %+v", kind, m)
 		}
 	}
-	table = mustApply(t, table, Order{Kind: OrderRelease, Names: "db1", Host: found.To, Version: table.Version}).Place(hosts)
+	table = mustApply(t, table, Command{Kind: CommandRelease, Names: "db1", Host: found.To, Version: table.Version}).Place(hosts)
 	if _, m := table.Machine("db1"); m.Host != found.Host || m.Stopped || m.Disk != "" {
 		t.Errorf("the VM is not with its disk: %+v", m)
 	}
@@ -209,17 +209,17 @@ func TestVMFollowsItsDisk(t *testing.T) {
 func TestOnlyRecentFailuresOfTheVMCount(t *testing.T) {
 	hosts := hostsOf(8, 8, 8, 64<<30)
 	for _, c := range []struct {
-		second         OrderKind
+		second         CommandKind
 		stable, failed bool
-	}{{OrderFail, false, true}, {OrderFail, true, false}, {OrderYield, false, false}} {
+	}{{CommandFail, false, true}, {CommandFail, true, false}, {CommandYield, false, false}} {
 		table := recordedTable(t, hosts)
-		for i, kind := range []OrderKind{OrderFail, c.second} {
+		for i, kind := range []CommandKind{CommandFail, c.second} {
 			_, m := table.Machine("db1")
 			if i == 1 && c.stable {
-				table = mustApply(t, table, Order{Kind: OrderStable, Names: "db1", Host: m.Host, Version: m.Since})
+				table = mustApply(t, table, Command{Kind: CommandStable, Names: "db1", Host: m.Host, Version: m.Since})
 			}
-			table = mustApply(t, table, Order{Kind: kind, Names: "db1", Host: m.Host, Version: m.Since, Why: "it exited"})
-			table = mustApply(t, table, Order{Kind: OrderRelease, Names: "db1", Host: m.Host, Version: table.Version}).Place(hosts)
+			table = mustApply(t, table, Command{Kind: kind, Names: "db1", Host: m.Host, Version: m.Since, Why: "it exited"})
+			table = mustApply(t, table, Command{Kind: CommandRelease, Names: "db1", Host: m.Host, Version: table.Version}).Place(hosts)
 		}
 		if _, m := table.Machine("db1"); m.Stopped != c.failed {
 			t.Errorf("%+v: the VM is %+v", c, m)
@@ -259,11 +259,11 @@ func TestTableOfDocumentedSizeFits(t *testing.T) {
 	table := new(Table).WithRecords(in.Addresses)
 	create := func(name string, count int) {
 		s := &Spec{Name: name, Count: count, Image: "/var/lib/rollcall-images/debian.qcow2", CPUs: 1, Memory: 1 << 30}
-		table = mustGive(t, table, Order{Kind: OrderCreate, Spec: s, Key: fmt.Sprintf("%45d", table.Version), Network: in})
+		table = mustGive(t, table, Command{Kind: CommandCreate, Spec: s, Key: fmt.Sprintf("%45d", table.Version), Network: in})
 	}
 	for range 2 * endedRunsMax {
 		create("job", 2)
-		table = mustGive(t, table, Order{Kind: OrderDelete, Names: "job"})
+		table = mustGive(t, table, Command{Kind: CommandDelete, Names: "job"})
 	}
 	for i := range 160 {
 		create(fmt.Sprintf("c%dx", i), 250)
@@ -304,14 +304,14 @@ func TestTableOfDocumentedSizeFits(t *testing.T) {
 		check(fmt.Sprint("while ", percent, "% of the hosts boot"), lost.WithWaitsMarked(lost, true, isPresent))
 	}
 	for _, c := range table.Clusters {
-		table = mustGive(t, table, Order{Kind: OrderStop, Names: c.Name})
+		table = mustGive(t, table, Command{Kind: CommandStop, Names: c.Name})
 	}
-	for _, percent := range []int{0, 50, 100} { // The loss of a host has the same effect as its OrderRelease.
+	for _, percent := range []int{0, 50, 100} { // The loss of a host has the same effect as its CommandRelease.
 		table = table.At(func(h Home) bool { return rank[h.Name] >= percent })
 		check(fmt.Sprint("when all VMs are stopped, and ", percent, "% of the hosts have released theirs"), table)
 	}
 	for _, c := range table.Clusters {
-		table = mustGive(t, table, Order{Kind: OrderStart, Names: c.Name})
+		table = mustGive(t, table, Command{Kind: CommandStart, Names: c.Name})
 	}
 	check("when all VMs run again, with standby hosts", table.Place(hosts))
 }
@@ -356,9 +356,9 @@ func TestSharedDiskWaitsForNoFormerName(t *testing.T) {
 
 func TestStartMayWaitForOwnHost(t *testing.T) {
 	hosts := hostsOf(3, 3, 8, 64<<30)
-	stopped := mustApply(t, recordedTable(t, hosts), Order{Kind: OrderStop, Names: "db1"}).Place(hosts[1:])
+	stopped := mustApply(t, recordedTable(t, hosts), Command{Kind: CommandStop, Names: "db1"}).Place(hosts[1:])
 	stopped.Clusters[0].Wait = WaitForever
-	started := mustApply(t, stopped, Order{Kind: OrderStart, Names: "db1"})
+	started := mustApply(t, stopped, Command{Kind: CommandStart, Names: "db1"})
 	for state, now := range map[string][]Host{"down": hosts[1:], "drained": {{Home: hosts[0].Home}, hosts[1], hosts[2]}} {
 		if err := started.Crowds(stopped, now); err != nil || started.Place(now).Waiting() != 1 {
 			t.Errorf("the VM does not wait for its host, which is %s: %v", state, err)
@@ -371,7 +371,7 @@ func TestNewWaitHidesNoLackOfCapacity(t *testing.T) {
 	before := recordedTable(t, hosts).Place(hosts[1:])
 	s := before.Clusters[0].Spec
 	s.Count, s.Wait = 4, WaitForever
-	if mustGive(t, before, Order{Kind: OrderApply, Spec: &s}).Crowds(before, hosts[1:]) == nil {
+	if mustGive(t, before, Command{Kind: CommandApply, Spec: &s}).Crowds(before, hosts[1:]) == nil {
 		t.Error("a fourth VM is accepted without any capacity")
 	}
 }

@@ -6,7 +6,7 @@ import "testing"
 // displayed.
 func TestUnlistedHostKeepsReleasedValue(t *testing.T) {
 	const released = "it is not among the hosts of [virtual] any more"
-	if o := (Order{Kind: OrderAway, Why: released}); !o.HostIsUnlisted() {
+	if o := (Command{Kind: CommandAway, Why: released}); !o.HostIsUnlisted() {
 		t.Errorf("NotNamed is %q, but released daemons send %q", NotNamed, released)
 	}
 	if f := (Failure{Why: released}); f.Reason() == released {

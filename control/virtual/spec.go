@@ -52,7 +52,7 @@ type Spec struct {
 
 	// Wait is how many seconds a VM waits for a host that has left the view, before another host starts it. A positive
 	// value marks a VM with a local disk as disposable, because the other host starts it from its image. With 0, such a VM
-	// waits until an operator submits an OrderAbandon. WaitForever keeps a VM with a shared disk waiting too.
+	// waits until an operator submits a CommandAbandon. WaitForever keeps a VM with a shared disk waiting too.
 	Wait int `json:"wait_for_host,omitempty"`
 
 	// SSHKeys holds the public keys with which users can log in to the VMs, one on each line.

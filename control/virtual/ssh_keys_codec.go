@@ -10,7 +10,7 @@ import (
 // sshKeysPrefix, a hash of the cluster's name and secret key, and the SSH keys.
 //
 // A table of release 0.7 can hold a deleted cluster's entry. The hash keeps a later cluster with the same name from
-// getting those keys. The entry stays in Table.Away until this release applies an order.
+// getting those keys. The entry stays in Table.Away until this release applies a command.
 
 // sshKeysPrefix sorts after recordsPrefix, and before any host name.
 const sshKeysPrefix = "\x01"

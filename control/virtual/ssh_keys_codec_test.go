@@ -9,8 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// giveAndReload applies an order, and returns the table as another node reads it.
-func giveAndReload(t *testing.T, table *Table, o *Order) *Table {
+// giveAndReload applies a command, and returns the table as another node reads it.
+func giveAndReload(t *testing.T, table *Table, o *Command) *Table {
 	t.Helper()
 	next, err := table.WithRecords(netip.Prefix{}).Give(o)
 	if err == nil {
@@ -22,8 +22,8 @@ func giveAndReload(t *testing.T, table *Table, o *Order) *Table {
 	return next
 }
 
-func applyWithSSHKeys(name, secret, keys string) *Order {
-	return &Order{Kind: OrderApply, Key: secret, Spec: &Spec{Name: name, Count: 1, Image: "/a", CPUs: 1, Memory: MemoryMin, SSHKeys: keys}}
+func applyWithSSHKeys(name, secret, keys string) *Command {
+	return &Command{Kind: CommandApply, Key: secret, Spec: &Spec{Name: name, Count: 1, Image: "/a", CPUs: 1, Memory: MemoryMin, SSHKeys: keys}}
 }
 
 func expectSSHKeys(t *testing.T, table *Table, away []string, want map[string]string) {
@@ -37,11 +37,11 @@ func expectSSHKeys(t *testing.T, table *Table, away []string, want map[string]st
 	}
 }
 
-func TestSSHKeysSurviveOrdersAndAdoption(t *testing.T) {
+func TestSSHKeysSurviveCommandsAndAdoption(t *testing.T) {
 	table, longest := &Table{}, strings.Repeat("k", SSHKeysMax)
-	for _, o := range []*Order{
+	for _, o := range []*Command{
 		applyWithSSHKeys("db", "a", "old"), applyWithSSHKeys("job", "b", ""), applyWithSSHKeys("web", "c", longest),
-		{Kind: OrderAway, Host: "cn1"}, applyWithSSHKeys("db", "d", "ann\nbob"), {Kind: OrderScale, Names: "db", Count: 2},
+		{Kind: CommandAway, Host: "cn1"}, applyWithSSHKeys("db", "d", "ann\nbob"), {Kind: CommandScale, Names: "db", Count: 2},
 	} {
 		table = giveAndReload(t, table, o)
 	}
@@ -68,5 +68,5 @@ func TestNamesakeDoesNotInheritSSHKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	expectSSHKeys(t, table, stale, map[string]string{"db": ""})
-	expectSSHKeys(t, giveAndReload(t, table, &Order{Kind: OrderStop, Names: "db"}), nil, map[string]string{"db": ""})
+	expectSSHKeys(t, giveAndReload(t, table, &Command{Kind: CommandStop, Names: "db"}), nil, map[string]string{"db": ""})
 }

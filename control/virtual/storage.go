@@ -6,13 +6,13 @@ import (
 )
 
 // A host that cannot use the shared storage gets no VMs with disks, but still gets other VMs. It reports this with an
-// OrderAway whose Host is StorageOf(host), and the end of the problem with an OrderBack for the same name. Table.Away
-// then lists that name.
+// CommandAway whose Host is StorageOf(host), and the end of the problem with a CommandBack for the same name.
+// Table.Away then lists that name.
 
 // storageSuffix cannot occur in the name of a node.
 const storageSuffix = "/storage"
 
-// StorageOf returns the name that stands for a host's access to the shared storage in OrderAway and OrderBack.
+// StorageOf returns the name that stands for a host's access to the shared storage in CommandAway and CommandBack.
 func StorageOf(host string) string { return host + storageSuffix }
 
 // LacksStorage reports whether a host has reported that it cannot use the shared storage.
@@ -24,8 +24,8 @@ func (t *Table) LacksStorage(host string) bool {
 	return found
 }
 
-// asFromHost returns a copy of an OrderAway whose Host is the name of the host that submitted it.
-func (o *Order) asFromHost() *Order {
+// asFromHost returns a copy of a CommandAway whose Host is the name of the host that submitted it.
+func (o *Command) asFromHost() *Command {
 	own := *o
 	own.Host = strings.TrimSuffix(o.Host, storageSuffix)
 	return &own

@@ -75,17 +75,17 @@ func TestStandInAnswers(t *testing.T) {
 	s := newStandIn(t)
 	const slot = 3
 	rng := rand.New(rand.NewPCG(1, 2))
-	if verdict, _ := s.run(s.fence, fromVM(&rules.Frame{Kind: rules.KindEcho, From: slot})); verdict != tcPasses {
+	if verdict, _ := s.run(s.fence, fromVM(&rules.Frame{Kind: rules.KindReply, From: slot})); verdict != tcPasses {
 		t.Fatalf("the VM's own frame: verdict %#x", verdict)
 	}
 	// relayed for another member
-	s.run(s.fence, fromVM(&rules.Frame{Kind: rules.KindEcho, From: slot + 1, Flags: rules.FlagRelay}))
+	s.run(s.fence, fromVM(&rules.Frame{Kind: rules.KindReply, From: slot + 1, Flags: rules.FlagRelay}))
 	var state frozen
 	if err := s.frozen.Lookup(uint32(0), plane.BytesOf(&state)); err != nil || state.Slot != slot || state.Known != 1 {
 		t.Fatalf("the fence did not learn the VM's slot: %+v, %v", state, err)
 	}
-	beat := toVM(&rules.Frame{Kind: rules.KindBeat, To: rules.ToAll, Ask: rules.Ask{LeaseUS: 9}})
-	if verdict, out := s.run(s.standIn, beat); verdict != tcPasses || !slices.Equal(out, beat) {
+	heartbeat := toVM(&rules.Frame{Kind: rules.KindHeartbeat, To: rules.ToAll, Ask: rules.Ask{LeaseUS: 9}})
+	if verdict, out := s.run(s.standIn, heartbeat); verdict != tcPasses || !slices.Equal(out, heartbeat) {
 		t.Errorf("a heartbeat to a running VM: verdict %#x", verdict)
 	}
 	state.VouchedUntil = plane.Now().Add(time.Hour)
@@ -121,18 +121,18 @@ func TestStandInAnswers(t *testing.T) {
 	if answered < 500 {
 		t.Errorf("answered %d", answered)
 	}
-	s.run(s.standIn, beat)
+	s.run(s.standIn, heartbeat)
 	if err := s.frozen.Lookup(uint32(0), plane.BytesOf(&state)); err != nil || state.LeaseUS != 9 {
 		t.Errorf("the fence did not learn the lease duration: %+v, %v", state, err)
 	}
-	forged := slices.Clone(beat)
+	forged := slices.Clone(heartbeat)
 	forged[len(forged)-1]++
 	if verdict, out := s.run(s.standIn, forged); verdict != tcPasses || !slices.Equal(out, forged) {
 		t.Errorf("a frame with a bad tag: verdict %#x", verdict)
 	}
 	state.VouchedUntil = 1
 	s.set(state)
-	if verdict, _ := s.run(s.standIn, beat); verdict != tcDrops {
+	if verdict, _ := s.run(s.standIn, heartbeat); verdict != tcDrops {
 		t.Errorf("a heartbeat after the host stopped answering for the VM: verdict %#x", verdict)
 	}
 }
@@ -161,8 +161,8 @@ func TestStandInAnswersARP(t *testing.T) {
 // have certainly expired.
 func TestFenceStaysClosedAfterPause(t *testing.T) {
 	s := newStandIn(t)
-	beat := fromVM(&rules.Frame{Kind: rules.KindBeat})
-	forged := slices.Clone(beat)
+	heartbeat := fromVM(&rules.Frame{Kind: rules.KindHeartbeat})
+	forged := slices.Clone(heartbeat)
 	forged[len(forged)-1]++
 	for _, c := range []struct {
 		name   string
@@ -180,7 +180,7 @@ func TestFenceStaysClosedAfterPause(t *testing.T) {
 				t.Errorf("%s: %s: %#x", c.name, what, verdict)
 			}
 		}
-		for what, p := range map[string][]byte{"a beat": beat, "ARP": arpOut} {
+		for what, p := range map[string][]byte{"a beat": heartbeat, "ARP": arpOut} {
 			if verdict, _ := s.run(s.fence, p); verdict != tcPasses {
 				t.Errorf("%s: %s: %#x", c.name, what, verdict)
 			}

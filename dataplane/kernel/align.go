@@ -35,18 +35,18 @@ func shiftToward(tick, goal rules.Time, interval time.Duration) (shift time.Dura
 	return shift, shift == off
 }
 
-// beatFromAbove returns when the level above this node's groups last sent it a heartbeat. It returns 0 unless that was
-// recently, and at the given interval.
-func (k *Plane) beatFromAbove(now rules.Time, interval time.Duration) rules.Time {
+// heartbeatFromAbove returns when the level above this node's groups last sent it a heartbeat. It returns 0 unless that
+// was recently, and at the given interval.
+func (k *Plane) heartbeatFromAbove(now rules.Time, interval time.Duration) rules.Time {
 	for level := rules.Levels - 2; level >= 0; level-- {
-		if k.beatInterval(level) == 0 {
+		if k.heartbeatInterval(level) == 0 {
 			continue
 		}
 		var r rules.Register
-		if snapshot(&r, &k.pages.registers[rules.LeaderAt(uint8(level+1))]); r.Interval() != interval || now.Since(r.BeatAt) > 2*interval {
+		if snapshot(&r, &k.pages.registers[rules.LeaderAt(uint8(level+1))]); r.Interval() != interval || now.Since(r.HeartbeatAt) > 2*interval {
 			return 0
 		}
-		return r.BeatAt
+		return r.HeartbeatAt
 	}
 	return 0
 }
@@ -55,7 +55,7 @@ func (k *Plane) beatFromAbove(now rules.Time, interval time.Duration) rules.Time
 func (k *Plane) nextShift(now rules.Time) (at rules.Time, isLast bool) {
 	c := k.clock
 	interval, tick := c.interval(), rules.Time(atomic.LoadUint64((*uint64)(&c.pace.TickAt)))
-	above := k.beatFromAbove(now, interval)
+	above := k.heartbeatFromAbove(now, interval)
 	if above == 0 || interval < alignedIntervalMin || !c.complete(now) {
 		return 0, true
 	}

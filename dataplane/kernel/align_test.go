@@ -37,11 +37,11 @@ func TestAlignedClockStaysAtRoundedRates(t *testing.T) {
 		pages: &pages{registers: new([rules.Places]rules.Register), tallies: new([rules.Levels]tallyPage)},
 	}
 	own, above := &k.pages.tallies[0].Asking, &k.pages.registers[planetest.LeaderPlace]
-	own.Beating, own.IntervalUS, above.IntervalUS = 1, uint32(interval.Microseconds()), uint32(interval.Microseconds())
-	for beat, wantShift := range map[time.Duration]bool{period - alignedLag: false, period / 2: true} {
-		above.BeatAt = tick.Add(beat)
-		if at, _ := k.nextShift(above.BeatAt); (at != 0) != wantShift {
-			t.Errorf("with a heartbeat %v after the tick, the next shift is at %d", beat, at)
+	own.Heartbeating, own.IntervalUS, above.IntervalUS = 1, uint32(interval.Microseconds()), uint32(interval.Microseconds())
+	for heartbeat, wantShift := range map[time.Duration]bool{period - alignedLag: false, period / 2: true} {
+		above.HeartbeatAt = tick.Add(heartbeat)
+		if at, _ := k.nextShift(above.HeartbeatAt); (at != 0) != wantShift {
+			t.Errorf("with a heartbeat %v after the tick, the next shift is at %d", heartbeat, at)
 		}
 	}
 }
@@ -54,10 +54,10 @@ func TestLeaderTicksWithTheRoot(t *testing.T) {
 			t.Parallel()
 			_, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Pacer, o.Routed = plane.AttachTC, plane.PacerKernel, true })
 			root, leader := pair[0], pair[1]
-			upper, lower := nodePair(pair).joinUpperLevel(t, roster), beatCommand(roster, both)
+			upper, lower := nodePair(pair).joinUpperLevel(t, roster), heartbeatOperation(roster, both)
 			lower.Ballot = rules.NewBallot(0, 1, 1)
-			for i, c := range []rules.Command{upper, lower} {
-				c.Now, c.Beats.Committed, c.Beats.IntervalUS = 0, 1, uint32(interval/time.Microsecond)
+			for i, c := range []rules.Operation{upper, lower} {
+				c.Now, c.Heartbeats.Committed, c.Heartbeats.IntervalUS = 0, 1, uint32(interval/time.Microsecond)
 				pair[i].Stamp(0)
 				must.Do(t, pair[i].Apply(c))
 				time.Sleep(phase)
@@ -68,8 +68,8 @@ func TestLeaderTicksWithTheRoot(t *testing.T) {
 				var above, below rules.Register
 				leader.Snapshot(planetest.LeaderPlace, &above, nil, rules.Bitmap{})
 				root.Snapshot(0, &below, nil, rules.Bitmap{})
-				off := below.BeatAt.Since(above.BeatAt)
-				if aligned++; below.BeatAt == 0 || (off-off.Round(interval)).Abs() > 3*alignedLag {
+				off := below.HeartbeatAt.Since(above.HeartbeatAt)
+				if aligned++; below.HeartbeatAt == 0 || (off-off.Round(interval)).Abs() > 3*alignedLag {
 					aligned = 0
 				}
 				if time.Since(began) > time.Minute {

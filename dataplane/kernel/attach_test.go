@@ -76,7 +76,7 @@ func TestKernelReattachesEntryProgram(t *testing.T) {
 			w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = c.attach })
 			leader, member := pair[0], pair[1]
 			w.Enter(t, 0)
-			leader.beat(t, roster)
+			leader.heartbeat(t, roster)
 			leader.awaitReply(t, 1, 1)
 			w.Enter(t, 1)
 			rail := member.rails[0]
@@ -91,7 +91,7 @@ func TestKernelReattachesEntryProgram(t *testing.T) {
 				return lost == nil && d.Attach == c.attach && planetest.Warns("was reattached")(d) != c.harmless
 			})
 			w.Enter(t, 0)
-			leader.beat(t, roster)
+			leader.heartbeat(t, roster)
 			leader.awaitReply(t, 1, 2)
 			w.Enter(t, 1)
 			must.Do(t, member.Close())
@@ -317,13 +317,13 @@ func TestSecondEntryProgramIsRemoved(t *testing.T) {
 			w.Enter(t, 0)
 			const rounds = 5
 			for round := range uint64(rounds) {
-				leader.beat(t, roster)
+				leader.heartbeat(t, roster)
 				leader.awaitReply(t, 1, round+1)
 			}
-			if got := leader.Stats(); got != [rules.Reasons]uint64{rules.ReasonEchoTaken: rounds} {
+			if got := leader.Stats(); got != [rules.Reasons]uint64{rules.ReasonReplyTaken: rounds} {
 				t.Errorf("the leader counted %v in %d rounds", planetest.Counted(leader), rounds)
 			}
-			if got := member.Stats(); got != [rules.Reasons]uint64{rules.ReasonBeatTaken: rounds} {
+			if got := member.Stats(); got != [rules.Reasons]uint64{rules.ReasonHeartbeatTaken: rounds} {
 				t.Errorf("the member counted %v in %d rounds", planetest.Counted(member), rounds)
 			}
 			w.Enter(t, 1)
@@ -519,7 +519,7 @@ func TestKernelAdoptsWithNewPortAndEtherType(t *testing.T) {
 				}
 				s.opt.Port, s.opt.EtherType = 7800, 0x88b6
 				pair[i] = &testNode{Plane: openKernel(t, s.opt), slot: s.slot}
-				roster.Seats[i].Rails = planetest.Endpoints(pair[i])
+				roster.Entries[i].Rails = planetest.Endpoints(pair[i])
 				if n := countAttached(t, planetest.Interface); n != 1 {
 					t.Errorf("%d entry programs", n)
 				}
@@ -528,10 +528,10 @@ func TestKernelAdoptsWithNewPortAndEtherType(t *testing.T) {
 				planetest.Tell(t, s, 0, roster)
 			}
 			w.Enter(t, 0)
-			pair[0].beat(t, roster)
+			pair[0].heartbeat(t, roster)
 			pair[0].waitFor(t, rules.WakeQuorum)
-			if got := pair[1].incarnation(); got != roster.Seats[1].Incarnation {
-				t.Errorf("incarnation %x, was %x", got, roster.Seats[1].Incarnation)
+			if got := pair[1].incarnation(); got != roster.Entries[1].Incarnation {
+				t.Errorf("incarnation %x, was %x", got, roster.Entries[1].Incarnation)
 			}
 		})
 	}
@@ -567,17 +567,17 @@ func TestKernelSurvivesRecreatedDevice(t *testing.T) {
 				if d := s.Describe(); d.Attach != c.attach || len(d.Refused) != 0 {
 					t.Fatalf("description: %+v", d)
 				}
-				roster.Seats[i].Rails = planetest.Endpoints(s)
+				roster.Entries[i].Rails = planetest.Endpoints(s)
 			}
 			for _, s := range pair {
 				planetest.Tell(t, s, 0, roster)
 			}
 			w.Enter(t, 0)
 			leader := pair[0]
-			leader.beat(t, roster)
+			leader.heartbeat(t, roster)
 			leader.waitFor(t, rules.WakeQuorum)
-			if got := pair[1].incarnation(); got != roster.Seats[1].Incarnation {
-				t.Errorf("incarnation %x, was %x", got, roster.Seats[1].Incarnation)
+			if got := pair[1].incarnation(); got != roster.Entries[1].Incarnation {
+				t.Errorf("incarnation %x, was %x", got, roster.Entries[1].Incarnation)
 			}
 		})
 	}
@@ -598,7 +598,7 @@ func TestKernelLargeMTU(t *testing.T) {
 					planetest.DescribedAs(t, s, "the new MTU", func(d *plane.Description) bool { return len(d.Warnings) == 0 && d.Attach == attach })
 				}
 				w.Enter(t, 0)
-				pair[0].beat(t, roster)
+				pair[0].heartbeat(t, roster)
 				pair[0].awaitReply(t, 1, uint64(round)+1)
 			}
 		})
@@ -618,7 +618,7 @@ func TestKernelSurvivesAddressChanges(t *testing.T) {
 			planetest.DescribedAs(t, member, "the new hardware address", func(d *plane.Description) bool { return d.Rails[0].At.MAC == mac })
 			w.Enter(t, 0)
 			leader.awaitNextHop(t, 1, mac)
-			leader.beat(t, roster)
+			leader.heartbeat(t, roster)
 			leader.waitFor(t, rules.WakeQuorum)
 
 			ready := leader.peerEntry(t, 1)

@@ -40,13 +40,13 @@ func newTunGroup(t *testing.T, six bool) *tunGroup {
 			t.Fatalf("attach auto resulted in %+v", d)
 		}
 		g.nodes[i] = s
-		g.roster.Seats = append(g.roster.Seats, rules.Entry{Slot: s.slot, Peer: rules.Peer{
+		g.roster.Entries = append(g.roster.Entries, rules.Entry{Slot: s.slot, Peer: rules.Peer{
 			Name: fmt.Sprint("cn", i), Incarnation: s.incarnation(), RPC: "x:1", Rails: planetest.Endpoints(s),
 		}})
 	}
 	for i, s := range g.nodes {
 		g.Enter(t, i)
-		planetest.Join(t, s, rules.Command{Cluster: s.opt.ClusterID, Instance: 1, Slot: s.slot}, &g.roster)
+		planetest.Join(t, s, rules.Operation{Cluster: s.opt.ClusterID, Instance: 1, Slot: s.slot}, &g.roster)
 	}
 	return g
 }
@@ -55,8 +55,8 @@ func newTunGroup(t *testing.T, six bool) *tunGroup {
 func (g *tunGroup) lead(t *testing.T) {
 	t.Helper()
 	g.Enter(t, 0)
-	c := beatCommand(&g.roster, rules.Of(0, 1, 2))
-	c.Beats.Committed, c.Beats.Rounds, c.Beats.IntervalUS = 1, 60, 100_000 // The switch may stall for 6 s.
+	c := heartbeatOperation(&g.roster, rules.Of(0, 1, 2))
+	c.Heartbeats.Committed, c.Heartbeats.Rounds, c.Heartbeats.IntervalUS = 1, 60, 100_000 // The switch may stall for 6 s.
 	g.nodes[0].Stamp(0)
 	must.Do(t, g.nodes[0].Apply(c))
 }
@@ -114,12 +114,12 @@ func TestKernelServesAnyLinkHeader(t *testing.T) {
 			}
 			g.lead(t)
 			leader, member := g.nodes[0], g.nodes[2]
-			member.awaitCount(t, rules.ReasonBeatTaken, 2)
-			leader.awaitCount(t, rules.ReasonEchoTaken, 2)
+			member.awaitCount(t, rules.ReasonHeartbeatTaken, 2)
+			leader.awaitCount(t, rules.ReasonReplyTaken, 2)
 
 			g.Block(0, 2)
-			leader.awaitCount(t, rules.ReasonRelayedEcho, 1)
-			if n := leader.threadBeats[0].Load(); n > 1 {
+			leader.awaitCount(t, rules.ReasonRelayedReply, 1)
+			if n := leader.threadHeartbeats[0].Load(); n > 1 {
 				t.Errorf("the leader's thread sent %d heartbeats, want only the first", n)
 			}
 		})
@@ -137,11 +137,11 @@ func TestKernelAnswersOnIPDeviceUntilDetached(t *testing.T) {
 			filter := member.rails[0].handle.filter
 			member.Close()
 			g.nodes[2].Close()
-			g.nodes[0].awaitCount(t, rules.ReasonEchoTaken, 6)
+			g.nodes[0].awaitCount(t, rules.ReasonReplyTaken, 6)
 
 			member = &testNode{Plane: openKernel(t, member.opt)}
-			member.awaitCount(t, rules.ReasonBeatTaken, 3)
-			if !member.Describe().Adopted || member.incarnation() != g.roster.Seats[1].Incarnation {
+			member.awaitCount(t, rules.ReasonHeartbeatTaken, 3)
+			if !member.Describe().Adopted || member.incarnation() != g.roster.Entries[1].Incarnation {
 				t.Errorf("the restarted plane has a new incarnation: %+v", member.Describe())
 			}
 			if n := countAttached(t, planetest.Interface); n != 1 || member.rails[0].handle.filter != filter {
@@ -172,7 +172,7 @@ func TestKernelReplacesEthernetEntryOnIPDevice(t *testing.T) {
 
 			member = &testNode{Plane: openKernel(t, member.opt)}
 			g.lead(t)
-			member.awaitCount(t, rules.ReasonBeatTaken, 3)
+			member.awaitCount(t, rules.ReasonHeartbeatTaken, 3)
 		})
 	}
 }
@@ -186,7 +186,7 @@ func TestKernelLeavesOtherTrafficOnIPDevice(t *testing.T) {
 	member := g.nodes[1]
 	otherPort := netip.AddrPortFrom(g.Four(1), plane.DefaultPort+1)
 	otherAddress := netip.AddrPortFrom(g.Six(1), plane.DefaultPort)
-	payload := signedFrame(goodBeat())
+	payload := signedFrame(goodHeartbeat())
 	send := func(to netip.AddrPort, payload []byte) {
 		g.Enter(t, 0)
 		c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
@@ -221,7 +221,7 @@ func TestKernelRepliesHavePriority(t *testing.T) {
 			w.Enter(t, 1)
 			dropUnless(t, skbPriority, 6)
 			w.Enter(t, 0)
-			pair[0].beat(t, roster)
+			pair[0].heartbeat(t, roster)
 			pair[0].awaitReply(t, 1, 1)
 		})
 	}
@@ -232,9 +232,9 @@ func TestKernelRepliesHavePriority(t *testing.T) {
 			dropUnless(t, skbPriority, 6)
 		}
 		g.lead(t)
-		g.nodes[2].awaitCount(t, rules.ReasonBeatTaken, 2)
+		g.nodes[2].awaitCount(t, rules.ReasonHeartbeatTaken, 2)
 		g.Block(0, 2)
-		g.nodes[0].awaitCount(t, rules.ReasonRelayedEcho, 1)
+		g.nodes[0].awaitCount(t, rules.ReasonRelayedReply, 1)
 	})
 }
 

@@ -50,7 +50,7 @@ type pace struct {
 	LateNS     uint64
 	LatestNS   uint64
 	Hasty      uint64 // consecutive clock frames that arrived much too early
-	Beats      [rules.Levels]uint64
+	Heartbeats [rules.Levels]uint64
 	Retries    uint64
 	Routed     uint64
 	Unsent     uint64
@@ -224,7 +224,7 @@ func (c *clock) spareTime() time.Duration { return c.timeFor(c.spareBytes()) }
 
 // tickInterval returns the time between two ticks for a heartbeat interval. Linux caps a token bucket at 4.29 s and
 // then drops every frame, so the clock ticks three times in a long interval. The two extra ticks send nothing, because
-// a heartbeat may be early by only a quarter of an interval (rules.Tally.Beat).
+// a heartbeat may be early by only a quarter of an interval (rules.Tally.Heartbeat).
 func tickInterval(interval time.Duration) time.Duration {
 	const longestTick = 3500 * time.Millisecond // the bucket holds a tenth more
 	if interval > longestTick {

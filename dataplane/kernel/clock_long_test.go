@@ -15,9 +15,9 @@ func TestClockTicksAtLongIntervals(t *testing.T) {
 		o.Attach, o.Pacer, o.Interval = plane.AttachTC, plane.PacerKernel, interval
 	})
 	w.Enter(t, 0)
-	leader, beats := pair[0], clockBeats(roster)
-	beats.Beats.IntervalUS = uint32(interval / time.Microsecond)
-	must.Do(t, leader.Apply(beats))
+	leader, heartbeats := pair[0], clockHeartbeats(roster)
+	heartbeats.Heartbeats.IntervalUS = uint32(interval / time.Microsecond)
+	must.Do(t, leader.Apply(heartbeats))
 	leader.clock.awaitTicks(t, 2)
 	if tick := leader.Describe().Pacing.Interval; tick != interval/3 {
 		t.Errorf("the clock ticks every %v, want every %v", tick, interval/3)

@@ -24,10 +24,10 @@ import (
 
 const clockInterval = 5 * time.Millisecond
 
-// clockBeats returns a command that starts heartbeats for a committed view.
-func clockBeats(roster *rules.Roster) rules.Command {
-	c := beatCommand(roster, both)
-	c.Beats.Committed, c.Beats.IntervalUS = 1, uint32(clockInterval/time.Microsecond)
+// clockHeartbeats returns an operation that starts heartbeats for a committed view.
+func clockHeartbeats(roster *rules.Roster) rules.Operation {
+	c := heartbeatOperation(roster, both)
+	c.Heartbeats.Committed, c.Heartbeats.IntervalUS = 1, uint32(clockInterval/time.Microsecond)
 	return c
 }
 
@@ -37,7 +37,7 @@ func newTestClock(t *testing.T) (*testNode, *clock) {
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Pacer = plane.AttachTC, plane.PacerKernel })
 	w.Enter(t, 0)
 	leader := pair[0]
-	must.Do(t, leader.Apply(clockBeats(roster)))
+	must.Do(t, leader.Apply(clockHeartbeats(roster)))
 	leader.awaitWorker()
 	return leader, leader.clock
 }
@@ -120,7 +120,7 @@ func TestClockNeedsNoMetadata(t *testing.T) {
 	c.clearMetadata(t)
 	must.Do(t, c.seed(immediateFrame))
 	c.checkKeepsTicking(t)
-	if c.pace.Strange != 0 || leader.clock.pace.Beats[0] == 0 {
+	if c.pace.Strange != 0 || leader.clock.pace.Heartbeats[0] == 0 {
 		t.Errorf("pace: %+v", *c.pace)
 	}
 }
@@ -199,14 +199,14 @@ func TestClockStopsWithoutQueue(t *testing.T) {
 func TestClockRunsOnlyWhileLeading(t *testing.T) {
 	leader, c := newTestClock(t)
 	c.awaitTicks(t, 3)
-	must.Do(t, leader.Apply(rules.Command{Kind: rules.CommandAsk}))
+	must.Do(t, leader.Apply(rules.Operation{Kind: rules.OperationAsk}))
 	for c.pace.FrameAt != [clockFrames]rules.Time{} {
 		if c.pace.Ticks > 1000 {
 			t.Fatalf("the clock is still running: %+v", *c.pace)
 		}
 		time.Sleep(clockInterval)
 	}
-	must.Do(t, leader.Apply(clockBeats(leader.roster)))
+	must.Do(t, leader.Apply(clockHeartbeats(leader.roster)))
 	leader.awaitWorker()
 	c.awaitTicks(t, 3)
 }
@@ -295,9 +295,9 @@ func TestLostClockFramesAreReplaced(t *testing.T) {
 func loseClockFrames(t *testing.T) (wasRestarted bool) {
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach, o.Pacer = plane.AttachTC, plane.PacerKernel })
 	w.Enter(t, 0)
-	leader, c := pair[0], clockBeats(roster)
+	leader, c := pair[0], clockHeartbeats(roster)
 	interval := 60 * clockInterval // long enough for a busy daemon to fall asleep before the loss shows
-	c.Beats.IntervalUS = uint32(interval / time.Microsecond)
+	c.Heartbeats.IntervalUS = uint32(interval / time.Microsecond)
 	leader.Stamp(0)
 	must.Do(t, leader.Apply(c))
 	leader.awaitWorker()
@@ -327,11 +327,11 @@ func loseClockFrames(t *testing.T) (wasRestarted bool) {
 	if err == nil && wakes[0]&rules.WakeSilent == 0 && leader.clock.pace.Ticks >= ticks+5 {
 		return true
 	}
-	if silent := plane.Now().Since(last.BeatAt); err != nil || wakes[0]&rules.WakeSilent == 0 || silent < 3*interval {
+	if silent := plane.Now().Since(last.HeartbeatAt); err != nil || wakes[0]&rules.WakeSilent == 0 || silent < 3*interval {
 		t.Fatalf("woken by %v %v after the clock's last heartbeat, want %v after ceil(k/2) intervals: %v; pace %+v",
 			wakes, silent, rules.WakeSilent, err, *leader.clock.pace)
 	}
-	if r, _ := leader.state(rules.Bitmap{}); r.BeatRound == last.BeatRound {
+	if r, _ := leader.state(rules.Bitmap{}); r.HeartbeatRound == last.HeartbeatRound {
 		t.Error("the thread sent no heartbeat while the clock was stopped")
 	}
 	for { // Wait until both frames are replaced. The second loss is detected later.
@@ -362,19 +362,19 @@ func TestKernelSendsHeartbeats(t *testing.T) {
 			cpu := pinToCPU(t, i)
 			leader, member := pair[0], pair[1]
 			leader.opt.CPUs = cpuSet(cpu)
-			c := beatCommand(roster, both)
-			c.Beats.Committed = 1
-			c.Beats.IntervalUS, c.Beats.GraceNS = uint32(clockInterval/time.Microsecond), uint64(time.Second)
+			c := heartbeatOperation(roster, both)
+			c.Heartbeats.Committed = 1
+			c.Heartbeats.IntervalUS, c.Heartbeats.GraceNS = uint32(clockInterval/time.Microsecond), uint64(time.Second)
 			must.Do(t, leader.awaitTick()) // A slow verifier would otherwise use up the grace period.
 			leader.Stamp(0)
 			must.Do(t, leader.Apply(c))
 			at := func() (uint64, uint64) {
 				_, tally := leader.state(both)
 				r, _ := member.state(both)
-				return tally.QuorumAt, r.BeatRound
+				return tally.QuorumAt, r.HeartbeatRound
 			}
 			for quorum, round := at(); quorum < 40 || round < 40; quorum, round = at() {
-				if _, tally := leader.state(both); tally.Beating == 0 || plane.Now().Since(tally.CountedAt) > 10*time.Second {
+				if _, tally := leader.state(both); tally.Heartbeating == 0 || plane.Now().Since(tally.CountedAt) > 10*time.Second {
 					t.Fatalf("quorum at round %d, member at round %d; %+v; member %v", quorum, round, *leader.clock.pace, planetest.Counted(member))
 				}
 				time.Sleep(clockInterval)
@@ -383,15 +383,15 @@ func TestKernelSendsHeartbeats(t *testing.T) {
 			if d.Pacing.Pacer != plane.PacerKernel || !d.Pacing.Ticking || d.Pacing.Interval != clockInterval || d.Pacing.CPU != cpu {
 				t.Errorf("clock started on CPU %d: unexpected pacing %+v", cpu, d.Pacing)
 			}
-			if p := leader.clock.pace; p.Beats[0] == 0 || p.Unsent != 0 || p.Strange != 0 {
+			if p := leader.clock.pace; p.Heartbeats[0] == 0 || p.Unsent != 0 || p.Strange != 0 {
 				t.Errorf("pace: %+v", *p)
 			}
 			if at := leader.due(); at != rules.MaxTime {
 				t.Errorf("the thread also has a heartbeat due at %d", at)
 			}
-			leader.requestBeatByClock(t, c)
+			leader.requestHeartbeatByClock(t, c)
 			leader.waitFor(t, rules.WakeRounds) // The test does not call Stamp, so the grace period expires.
-			if _, tally := leader.state(both); tally.Beating != 0 {
+			if _, tally := leader.state(both); tally.Heartbeating != 0 {
 				t.Error("heartbeats continue after the daemon's grace period")
 			}
 			for leader.clock.ticking(plane.Now()) {
@@ -401,23 +401,23 @@ func TestKernelSendsHeartbeats(t *testing.T) {
 	}
 }
 
-// requestBeatByClock checks that an immediate heartbeat is sent by the clock and not by the thread. It tries several
-// times, because the clock may be late.
-func (s *testNode) requestBeatByClock(t *testing.T, c rules.Command) {
+// requestHeartbeatByClock checks that an immediate heartbeat is sent by the clock and not by the thread. It tries
+// several times, because the clock may be late.
+func (s *testNode) requestHeartbeatByClock(t *testing.T, c rules.Operation) {
 	t.Helper()
 	c.Now = 1
 	for range 10 {
 		_, before := s.state(both)
-		byThread := s.threadBeats[0].Load()
+		byThread := s.threadHeartbeats[0].Load()
 		must.Do(t, s.Apply(c))
-		if _, after := s.state(both); after.Ordered != 0 || after.Round == before.Round {
-			t.Fatalf("after requesting a heartbeat in round %d, the round is %d and Ordered is %d", before.Round, after.Round, after.Ordered)
+		if _, after := s.state(both); after.Requested != 0 || after.Round == before.Round {
+			t.Fatalf("after requesting a heartbeat in round %d, the round is %d and Ordered is %d", before.Round, after.Round, after.Requested)
 		}
-		if s.threadBeats[0].Load() == byThread {
+		if s.threadHeartbeats[0].Load() == byThread {
 			return
 		}
 	}
-	if !*vendorKernel { // RHEL 8 runs the extra tick only after the system call, so beatNow falls back to the thread.
+	if !*vendorKernel { // RHEL 8 runs the extra tick only after the system call, so heartbeatNow falls back to the thread.
 		t.Error("the thread sent every requested heartbeat")
 	}
 }
@@ -444,18 +444,18 @@ func pinToCPU(t *testing.T, turn int) (cpu int) {
 }
 
 // joinUpperLevel puts a pair of hosts into a group at level 1. Host i leads group i, so it has slot i, and it also
-// holds seat i. more lists further roster entries. It returns the command that makes the first seat's host send
+// holds seat i. more lists further roster entries. It returns the operation that makes the first seat's host send
 // heartbeats.
-func (pair nodePair) joinUpperLevel(t *testing.T, roster *rules.Roster, more ...rules.Entry) rules.Command {
+func (pair nodePair) joinUpperLevel(t *testing.T, roster *rules.Roster, more ...rules.Entry) rules.Operation {
 	t.Helper()
 	upper := &rules.Roster{}
 	for _, p := range []rules.Place{planetest.LeaderPlace, planetest.SeatPlace} {
 		for i, s := range pair {
 			var r rules.Register
 			s.Snapshot(p, &r, nil, rules.Bitmap{})
-			seat := roster.Seats[i]
+			seat := roster.Entries[i]
 			seat.Slot, seat.Incarnation = slotAbove(p, i), r.Incarnation
-			upper.Seats = append(upper.Seats, seat)
+			upper.Entries = append(upper.Entries, seat)
 		}
 	}
 	var all rules.Bitmap
@@ -466,10 +466,10 @@ func (pair nodePair) joinUpperLevel(t *testing.T, roster *rules.Roster, more ...
 	for i, s := range pair {
 		for _, p := range []rules.Place{planetest.LeaderPlace, planetest.SeatPlace} {
 			all.Set(slotAbove(p, i))
-			planetest.Join(t, s, rules.Command{Level: 1, Seat: p.Seat(), Cluster: s.opt.ClusterID, Instance: 1, Slot: slotAbove(p, i)}, upper)
+			planetest.Join(t, s, rules.Operation{Level: 1, Seat: p.Seat(), Cluster: s.opt.ClusterID, Instance: 1, Slot: slotAbove(p, i)}, upper)
 		}
 	}
-	c := beatCommand(upper, all)
+	c := heartbeatOperation(upper, all)
 	c.Level, c.Seat, c.Ballot = 1, 1, rules.NewBallot(0, 1, rules.FirstSeat)
 	return c
 }
@@ -493,14 +493,14 @@ func TestThreadPacesWithoutClock(t *testing.T) {
 	if p := leader.Describe().Pacing; p.CPU != -1 {
 		t.Errorf("CPU is %d before the first heartbeat, want -1", p.CPU)
 	}
-	must.Do(t, leader.Apply(clockBeats(roster)))
+	must.Do(t, leader.Apply(clockHeartbeats(roster)))
 	for end, round := plane.Now().Add(planetest.Patience), uint64(0); round < 10; {
 		leader.Stamp(0)
 		if _, err := leader.Wait(plane.Now().Add(clockInterval)); err != nil {
 			t.Fatal(err)
 		}
 		r, _ := member.state(both)
-		if round = r.BeatRound; plane.Now() > end {
+		if round = r.HeartbeatRound; plane.Now() > end {
 			t.Fatalf("the member only reached round %d; counters %v", round, planetest.Counted(member))
 		}
 	}
@@ -542,10 +542,10 @@ func TestOneClockPacesTwoLevels(t *testing.T) {
 			w.Enter(t, 0)
 			pair := nodePair(nodes)
 			leader := pair[0]
-			lower, upper := beatCommand(roster, both), pair.joinUpperLevel(t, roster)
-			for i, c := range []*rules.Command{&lower, &upper} {
-				c.Now, c.Beats.Committed = 0, 1
-				c.Beats.IntervalUS = uint32(clockInterval/time.Microsecond) << i
+			lower, upper := heartbeatOperation(roster, both), pair.joinUpperLevel(t, roster)
+			for i, c := range []*rules.Operation{&lower, &upper} {
+				c.Now, c.Heartbeats.Committed = 0, 1
+				c.Heartbeats.IntervalUS = uint32(clockInterval/time.Microsecond) << i
 			}
 			for _, s := range pair {
 				s.Stamp(0)
@@ -557,7 +557,7 @@ func TestOneClockPacesTwoLevels(t *testing.T) {
 			minRound := func(level uint8) uint64 {
 				var tally rules.Tally
 				leader.Snapshot(rules.SeatAt(level), &rules.Register{}, &tally, rules.Bitmap{})
-				if tally.Beating == 0 {
+				if tally.Heartbeating == 0 {
 					t.Fatalf("level %d stopped sending heartbeats: %+v", level, *leader.clock.pace)
 				}
 				round := tally.QuorumAt
@@ -565,7 +565,7 @@ func TestOneClockPacesTwoLevels(t *testing.T) {
 					for _, p := range []rules.Place{rules.PlaceOf(level, 0), rules.SeatAt(level)} {
 						var r rules.Register
 						s.Snapshot(p, &r, nil, rules.Bitmap{})
-						round = min(round, r.BeatRound)
+						round = min(round, r.HeartbeatRound)
 					}
 				}
 				return round
@@ -592,7 +592,7 @@ func TestOneClockPacesTwoLevels(t *testing.T) {
 				t.Errorf("the thread also has a heartbeat due at %d", at)
 			}
 			// When only the upper level remains, the clock slows down to that level's interval.
-			must.Do(t, leader.Apply(rules.Command{Kind: rules.CommandAsk}))
+			must.Do(t, leader.Apply(rules.Operation{Kind: rules.OperationAsk}))
 			leader.Stamp(0)
 			leader.awaitWorker()
 			if d := leader.Describe().Pacing; len(d.Levels) != 1 || d.Interval != 2*clockInterval {
@@ -619,20 +619,20 @@ func TestKernelRetriesSilentMember(t *testing.T) {
 				LinkIndex: leader.rails[0].Link.Index, IP: silentEnd.UDP.Addr().AsSlice(),
 				State: netlink.NUD_PERMANENT, HardwareAddr: silentEnd.MAC[:],
 			}))
-			var c rules.Command
+			var c rules.Operation
 			helpers := rules.Of(1)
 			if level == 0 {
 				c = pair.setRoster(t, roster.With(silent))
 			} else {
 				c = pair.joinUpperLevel(t, roster, silent)
-				c.Beats.Kin = rules.Of(slotAbove(planetest.LeaderPlace, 0), slotAbove(planetest.SeatPlace, 0))
+				c.Heartbeats.OwnSlots = rules.Of(slotAbove(planetest.LeaderPlace, 0), slotAbove(planetest.SeatPlace, 0))
 				helpers.Set(slotAbove(planetest.SeatPlace, 1))
 			}
 			leader.awaitNextHop(t, int(level)*rules.Slots+int(silent.Slot), silentEnd.MAC)
 			leader.clock.clearMetadata(t) // Retries over UDP pass through the clock's device.
 			tap := startCapture(t)
-			c.Beats.Committed, c.Beats.Rounds = 1, 60 // Allow many rounds, because the test may be starved of CPU.
-			c.Beats.IntervalUS, c.Beats.GraceNS = uint32(clockInterval/time.Microsecond), uint64(testTimeout)
+			c.Heartbeats.Committed, c.Heartbeats.Rounds = 1, 60 // Allow many rounds, because the test may be starved of CPU.
+			c.Heartbeats.IntervalUS, c.Heartbeats.GraceNS = uint32(clockInterval/time.Microsecond), uint64(testTimeout)
 			leader.Stamp(0)
 			must.Do(t, leader.Apply(c))
 
@@ -642,10 +642,10 @@ func TestKernelRetriesSilentMember(t *testing.T) {
 			byHop := func(a, b rules.Frame) int { return cmp.Compare(a.Hop(), b.Hop()) }
 			helped := rules.Asking{Doubtful: rules.Of(silent.Slot), Helpers: helpers}
 			var retries []rules.Frame
-			var beat rules.Frame
+			var heartbeat rules.Frame
 			seen := uint64(0)
 			for rounds := 0; rounds < 5; {
-				f := tap.beat(t, leader)
+				f := tap.heartbeat(t, leader)
 				leader.Stamp(0) // Show that the daemon is responsive.
 				switch {
 				case f.Round > 1000:
@@ -655,14 +655,14 @@ func TestKernelRetriesSilentMember(t *testing.T) {
 				case f.To != rules.ToAll:
 					retries = append(retries, f)
 					seen++
-				case f.Round != beat.Round:
-					want := helped.Retries(beat)
+				case f.Round != heartbeat.Round:
+					want := helped.Retries(heartbeat)
 					slices.SortFunc(retries, byHop)
 					slices.SortFunc(want, byHop)
 					if len(retries) > 0 && slices.Equal(retries, want) {
 						rounds++
 					}
-					beat, retries = f, retries[:0]
+					heartbeat, retries = f, retries[:0]
 				}
 			}
 			if p := leader.clock.pace; p.Retries < seen || p.Unsent != 0 {
@@ -677,31 +677,31 @@ func TestKernelRetriesSilentMember(t *testing.T) {
 	}
 }
 
-// setRoster gives both hosts a new roster of their group. It returns the command that sends heartbeats to all its
+// setRoster gives both hosts a new roster of their group. It returns the operation that sends heartbeats to all its
 // members.
-func (pair nodePair) setRoster(t *testing.T, roster *rules.Roster) rules.Command {
+func (pair nodePair) setRoster(t *testing.T, roster *rules.Roster) rules.Operation {
 	t.Helper()
 	var all rules.Bitmap
-	for i := range roster.Seats {
-		all.Set(roster.Seats[i].Slot)
+	for i := range roster.Entries {
+		all.Set(roster.Entries[i].Slot)
 	}
 	for _, s := range pair {
 		planetest.Tell(t, s, 0, roster)
 	}
-	return beatCommand(roster, all)
+	return heartbeatOperation(roster, all)
 }
 
 // silentEntry returns a roster entry for slot 2 with addresses that no host has.
 func silentEntry(roster *rules.Roster) rules.Entry {
-	at := slices.Clone(roster.Seats[1].Rails)
+	at := slices.Clone(roster.Entries[1].Rails)
 	at[0].MAC = [6]byte{2, 9}
 	at[0].UDP = netip.AddrPortFrom(at[0].UDP.Addr().Next(), at[0].UDP.Port())
 	return rules.Entry{Slot: 2, Name: "cn003", Incarnation: 5, RPC: "x:1", Rails: at}
 }
 
-// beat returns the next heartbeat that the leader sends. If it is for a single slot, beat checks that it is addressed
-// to that slot or to its relay.
-func (l capture) beat(t *testing.T, leader *testNode) rules.Frame {
+// heartbeat returns the next heartbeat that the leader sends. If it is for a single slot, beat checks that it is
+// addressed to that slot or to its relay.
+func (l capture) heartbeat(t *testing.T, leader *testNode) rules.Frame {
 	t.Helper()
 	b := make([]byte, 2048)
 	for {
@@ -713,7 +713,7 @@ func (l capture) beat(t *testing.T, leader *testNode) rules.Frame {
 			continue
 		}
 		f, why := wire.ParseFrame(b[n-wire.FrameLen:n], leader.opt.Keys)
-		if why != rules.ReasonNone || f.Kind != rules.KindBeat {
+		if why != rules.ReasonNone || f.Kind != rules.KindHeartbeat {
 			continue
 		}
 		if f.To != rules.ToAll {

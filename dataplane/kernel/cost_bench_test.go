@@ -64,14 +64,14 @@ func BenchmarkKernelMember(b *testing.B) {
 		return s.Runtime
 	}
 	round := uint64(0)
-	beat := func() time.Duration {
+	heartbeat := func() time.Duration {
 		round++
-		request := beatRequest(leader, roster, round)
+		request := heartbeatRequest(leader, roster, round)
 		request.To = rules.Of(member.slot) // The leader's own vote would run similar code first.
 		request.Frame.Ask.Committed, request.Frame.Ask.Heard1, request.Frame.Ask.Heard2 = 1, both, both
 		before := runTime()
 		must.Do(b, leader.Send([]rules.Outgoing{request}))
-		for end := plane.Now().Add(testTimeout); member.Stats()[rules.ReasonBeatTaken] < round; {
+		for end := plane.Now().Add(testTimeout); member.Stats()[rules.ReasonHeartbeatTaken] < round; {
 			if plane.Now() > end {
 				b.Fatalf("heartbeat %d was not accepted: %v", round, planetest.Counted(member))
 			}
@@ -81,10 +81,10 @@ func BenchmarkKernelMember(b *testing.B) {
 	var cold, warm []time.Duration
 	for b.Loop() {
 		time.Sleep(10 * time.Millisecond)
-		cold = append(cold, beat())
-		beat()
-		beat()
-		warm = append(warm, beat())
+		cold = append(cold, heartbeat())
+		heartbeat()
+		heartbeat()
+		warm = append(warm, heartbeat())
 	}
 	report(b, cold, "cold")
 	report(b, warm, "warm")

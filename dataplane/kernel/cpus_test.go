@@ -65,8 +65,8 @@ func TestClockTicksOnAllowedCPU(t *testing.T) {
 	w, pair, roster := newPair(t, useTC)
 	w.Enter(t, 0)
 	own, other := twoCPUs(t)
-	leader, c := pair[0], clockBeats(roster)
-	c.Beats.Rounds, c.Beats.IntervalUS = 60, 20_000
+	leader, c := pair[0], clockHeartbeats(roster)
+	c.Heartbeats.Rounds, c.Heartbeats.IntervalUS = 60, 20_000
 	leader.opt.CPUs = cpuSet(other)
 	must.Do(t, leader.Apply(c))
 	eventually(t, "the clock ticks", func() bool { return leader.Describe().Pacing.Ticks > 0 })
@@ -91,8 +91,8 @@ func TestUnusableCPUsAreReported(t *testing.T) {
 		o.CPUs = cpuSet(missing)
 	})
 	w.Enter(t, 0)
-	leader, c := pair[0], clockBeats(roster)
-	c.Beats.Rounds = 60
+	leader, c := pair[0], clockHeartbeats(roster)
+	c.Heartbeats.Rounds = 60
 	must.Do(t, leader.Apply(c))
 	eventually(t, "the clock ticks, with warnings about the affinity and the clock", func() bool {
 		leader.Stamp(0)
@@ -106,15 +106,15 @@ func TestUnusableCPUsAreReported(t *testing.T) {
 func TestSilenceTimerRunsOnAllowedCPU(t *testing.T) {
 	w, pair, roster := newPair(t, useTC)
 	w.Enter(t, 0)
-	beat := beatRequest(pair[0], roster, 1)
-	beat.Frame.Ask.IntervalUS = uint32(1000+os.Getpid()%1000) * 1e6
+	heartbeat := heartbeatRequest(pair[0], roster, 1)
+	heartbeat.Frame.Ask.IntervalUS = uint32(1000+os.Getpid()%1000) * 1e6
 	var now unix.Timespec
 	must.Do(t, unix.ClockGettime(unix.CLOCK_MONOTONIC, &now))
-	must.Do(t, pair[0].Send([]rules.Outgoing{{To: rules.Of(1), Frame: beat.Frame}}))
+	must.Do(t, pair[0].Send([]rules.Outgoing{{To: rules.Of(1), Frame: heartbeat.Frame}}))
 	follower, r := pair[1], &rules.Register{}
 	eventually(t, "the heartbeat arrives", func() bool {
 		r, _ = follower.state(both)
-		return r.BeatAt != 0
+		return r.HeartbeatAt != 0
 	})
 	expiry := time.Duration(now.Nano()) + r.SilentAfter()
 

@@ -21,7 +21,7 @@ import (
 	"rollcall/tests/must"
 )
 
-// TestDifferential feeds the same random frames, commands and daemon writes to the BPF programs and to package
+// TestDifferential feeds the same random frames, operations and daemon writes to the BPF programs and to package
 // control/rules. After each step it compares the verdict, the reply, the state, the counters and the wakes. To repeat a
 // run, set ROLLCALL_SEED to the printed number. ROLLCALL_STEPS sets the number of frames per entry program.
 func TestDifferential(t *testing.T) {
@@ -72,7 +72,7 @@ type differential struct {
 	generator
 	entryIndex int
 	frames     int
-	beats      int
+	heartbeats int
 	ownVotes   int                          // the heartbeats to which the leader's own reply was counted
 	woken      rules.Wake                   // every wake reason seen so far
 	previous   [rules.Places]rules.Register // the kernel's registers after the previous step
@@ -100,7 +100,7 @@ func (d *differential) step() {
 	case n < 80:
 		d.localRequest()
 	case n < 86:
-		d.beat()
+		d.heartbeat()
 	case n < 94:
 		d.applyCommand()
 	default:
@@ -173,13 +173,13 @@ func (d *differential) localRequest() {
 	d.compareMember(i/2, r.Slot)
 }
 
-// beat makes both implementations build the next heartbeat, usually with a live daemon.
-func (d *differential) beat() {
+// heartbeat makes both implementations build the next heartbeat, usually with a live daemon.
+func (d *differential) heartbeat() {
 	i := d.anIndex()
 	r, t := &d.registers[i], &d.tallies[i/2]
 	if d.chance(70) {
-		r.AgentAt = d.now
-		d.register(i).AgentAt = d.now
+		r.DaemonAt = d.now
+		d.register(i).DaemonAt = d.now
 	}
 	if d.chance(10) { // No run of heartbeats is long enough to reach the end of the history.
 		t.Attended = t.Round - uint64(62+d.rng.IntN(4))
@@ -190,15 +190,15 @@ func (d *differential) beat() {
 		d.setTime(d.now)
 	}
 	d.input = "beat"
-	f, to, wake, sent := t.Beat(d.now, r, d.above(i))
-	back, out := d.testKernel.beat(i)
+	f, to, wake, sent := t.Heartbeat(d.now, r, d.above(i))
+	back, out := d.testKernel.heartbeat(i)
 	if sent != (back.sent == 1) || wake != rules.Wake(back.wake) {
 		d.fatalf("heartbeat: sent %d, wake %b; want %v, wake %b", back.sent, back.wake, sent, wake)
 	}
 	d.woken |= wake
 	if sent {
-		d.beats++
-		if t.Heard[r.Slot%rules.Slots].EchoAt == d.now {
+		d.heartbeats++
+		if t.Heard[r.Slot%rules.Slots].ReplyAt == d.now {
 			d.ownVotes++
 		}
 		if frame := wire.AppendFrame(nil, &f, &testKeys); !bytes.Equal(out, frame) || back.to != to {
@@ -219,10 +219,10 @@ func (d *differential) above(i int) *rules.Register {
 
 func (d *differential) applyCommand() {
 	i := d.anIndex()
-	c := d.aCommand(i)
+	c := d.anOperation(i)
 	d.input = c
 	rules.Apply(&c, &d.registers[i], &d.tallies[i/2])
-	d.command(i, &c)
+	d.operation(i, &c)
 	d.compareTally(i / 2)
 }
 
@@ -237,9 +237,9 @@ func (d *differential) daemon() {
 			d.toggleDaemon()
 		}
 	case 0:
-		own.AgentAt, own.Health = d.now-rules.Time(d.rng.IntN(3)*1_234_567),
+		own.DaemonAt, own.Health = d.now-rules.Time(d.rng.IntN(3)*1_234_567),
 			rules.DaemonHealth(uint16(d.rng.IntN(9)), time.Duration(d.rng.IntN(3))*time.Millisecond)
-		kernel.AgentAt, kernel.Health = own.AgentAt, own.Health
+		kernel.DaemonAt, kernel.Health = own.DaemonAt, own.Health
 	case 1:
 		listed := incarnationOf(int(slot))
 		if d.chance(30) { // The roster lists this node, so that its own votes count.
@@ -292,7 +292,7 @@ func (d *differential) checkLocks(i int, r *rules.Register) {
 	old := &d.previous[i]
 	isMajor := old.State != r.State || old.Incarnation != r.Incarnation || old.Instance != r.Instance ||
 		old.Committed != r.Committed || old.Epoch != r.Epoch || old.EpochDigest != r.EpochDigest
-	isMinor := old.BeatRound != r.BeatRound || old.LeaseUntil != r.LeaseUntil || old.Promised != r.Promised || old.Rosters != r.Rosters
+	isMinor := old.HeartbeatRound != r.HeartbeatRound || old.LeaseUntil != r.LeaseUntil || old.Promised != r.Promised || old.Rosters != r.Rosters
 	if minor := *plane.MinorVersion(r); minor%2 != 0 || old.Version == r.Version && (isMajor || isMinor && minor == *plane.MinorVersion(old)) {
 		d.fatalf("register %d was written without the right lock, or has an odd minor version (%d):\n%+v\n%+v", i, minor, *old, *r)
 	}
@@ -351,17 +351,17 @@ func (d *differential) fatalf(format string, args ...any) {
 
 // coverage fails the test if some outcome or wake reason was too rare for the comparison to be meaningful.
 func (d *differential) coverage(steps int) {
-	d.Logf("%d heartbeats, %d with the leader's own reply", d.beats, d.ownVotes)
+	d.Logf("%d heartbeats, %d with the leader's own reply", d.heartbeats, d.ownVotes)
 	for why := rules.ReasonNone + 1; why < rules.Reasons; why++ {
 		if n := d.model.stats[why]; n < uint64(steps/2000) {
 			d.Errorf("only %d of %d frames were %v", n, d.frames, why)
 		}
 	}
-	if d.beats < steps/1000 {
-		d.Errorf("only %d heartbeats were sent", d.beats)
+	if d.heartbeats < steps/1000 {
+		d.Errorf("only %d heartbeats were sent", d.heartbeats)
 	}
 	if d.ownVotes < steps/50_000 {
-		d.Errorf("the leader's own reply was counted for only %d of %d heartbeats", d.ownVotes, d.beats)
+		d.Errorf("the leader's own reply was counted for only %d of %d heartbeats", d.ownVotes, d.heartbeats)
 	}
 	if all := rules.WakeNews<<1 - 1; d.woken|rules.WakeSilent != all {
 		d.Errorf("saw only the wake reasons %b, want %b", d.woken|rules.WakeSilent, all)

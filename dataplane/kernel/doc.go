@@ -10,7 +10,7 @@
 //   - It reads registers and tallies through mmap under a sequence lock, without a system call. It writes each member's
 //     name, expected incarnation and state through mmap too.
 //   - It makes all other changes by running a program with BPF_PROG_TEST_RUN, which takes the same lock as the frame
-//     logic (operation.go). rc_control executes commands. rc_tick delivers the node's own requests and builds
+//     logic (operation.go). rc_control executes operations. rc_tick delivers the node's own requests and builds
 //     heartbeats, and a new node loads it in the background (tickload.go).
 //   - It adapts the programs to a kernel that lacks some of their features (adapt.go).
 //

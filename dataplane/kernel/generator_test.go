@@ -9,7 +9,7 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// generator produces random frames and commands based on the model's state: inputs that a healthy group would send,
+// generator produces random frames and operations based on the model's state: inputs that a healthy group would send,
 // inputs that are slightly wrong, and garbage.
 type generator struct {
 	*model
@@ -17,7 +17,7 @@ type generator struct {
 	now       rules.Time
 	thawed    [8]rules.RegisterState
 	last      []byte
-	echoes    uint64 // the number of heartbeat replies accepted so far
+	replies   uint64 // the number of heartbeat replies accepted so far
 	rail      int    // the rail of the last packet
 	lastLevel int    // the level and sender of the last frame
 	lastFrom  uint16
@@ -32,7 +32,7 @@ func (g *generator) advanceTime() {
 	switch n := g.rng.IntN(1000); {
 	case n < 20: // Jump to the end of a register's election hold-off.
 		r := &g.registers[g.anIndex()]
-		g.now = r.BeatAt.Add(r.Calm())
+		g.now = r.HeartbeatAt.Add(r.Calm())
 	case n < 970:
 		g.now += rules.Time(g.rng.IntN(2_000_000))
 	case n < 990:
@@ -109,7 +109,7 @@ func (g *generator) aHeader(i int) rules.Frame {
 	f := rules.Frame{
 		Level: r.Level, Cluster: r.Cluster, Instance: r.Instance, Group: r.Group, From: g.aMember(), To: r.Slot,
 		Key:    uint8(g.rng.IntN(wire.KeySlots)),
-		Ballot: r.Promised, Round: g.near(r.BeatRound), Sent: g.now - rules.Time(g.near(uint64(g.rng.IntN(3_000_000)))),
+		Ballot: r.Promised, Round: g.near(r.HeartbeatRound), Sent: g.now - rules.Time(g.near(uint64(g.rng.IntN(3_000_000)))),
 	}
 	if r.State == rules.RegisterVacant {
 		f.Level = uint8(i / 2)
@@ -140,7 +140,7 @@ func (g *generator) aRequest(i int) rules.Frame {
 	r, t := &g.registers[i], &g.tallies[i/2]
 	f := g.aHeader(i)
 	a := &f.Ask
-	f.Kind = pick(g.rng, rules.KindBeat, rules.KindBeat, rules.KindBeat, rules.KindBeat, rules.KindPrepare, rules.KindProbe)
+	f.Kind = pick(g.rng, rules.KindHeartbeat, rules.KindHeartbeat, rules.KindHeartbeat, rules.KindHeartbeat, rules.KindPrepare, rules.KindProbe)
 	if g.chance(5) {
 		f.Kind = rules.KindHandOver
 		f.From = f.Ballot.Slot()
@@ -149,7 +149,7 @@ func (g *generator) aRequest(i int) rules.Frame {
 	*a = rules.Ask{
 		Seq: g.near(r.Accepted.Seq), Committed: g.near(r.Committed.Seq), Digest: g.rng.Uint64(), Epoch: g.rng.Uint64(), EpochDigest: g.rng.Uint64(),
 		Roster: pick(g.rng, r.Rosters[0], r.Rosters[0], r.Rosters[0], r.Rosters[g.rng.IntN(4)], 0, g.rng.Uint64()),
-		Prior:  pick(g.rng, r.Promised, 0, r.BeatBallot), IntervalUS: uint32(1000 * g.rng.IntN(20)),
+		Prior:  pick(g.rng, r.Promised, 0, r.HeartbeatBallot), IntervalUS: uint32(1000 * g.rng.IntN(20)),
 		Rounds: uint16(g.rng.IntN(9)), LeaseUS: uint32(g.rng.IntN(100_000)), UpperUS: pick(g.rng, rules.NoUpper, 0, uint32(g.rng.IntN(100_000))),
 		New: g.someMembers(r.Slot), Old: g.someMembers(r.Slot), Stale: g.someMembers(rules.Slots),
 		Heard1: g.someMembers(r.Slot), Heard2: g.someMembers(r.Slot),
@@ -158,13 +158,13 @@ func (g *generator) aRequest(i int) rules.Frame {
 		a.IntervalUS, a.Rounds, a.LeaseUS = g.rng.Uint32(), uint16(g.rng.Uint32()), g.rng.Uint32()
 	}
 	if g.chance(40) {
-		f.Ballot = g.aBallot(r.Promised, r.Promised, r.BeatBallot, t.Ballot, r.Accepted.Ballot)
+		f.Ballot = g.aBallot(r.Promised, r.Promised, r.HeartbeatBallot, t.Ballot, r.Accepted.Ballot)
 	}
 	if f.Kind == rules.KindPrepare && g.chance(60) { // a new candidate's ballot
 		f.Ballot = r.Promised + 1<<16
 	}
-	if f.Kind == rules.KindBeat && g.chance(60) { // the leader's next round
-		f.Round = r.BeatRound + 1
+	if f.Kind == rules.KindHeartbeat && g.chance(60) { // the leader's next round
+		f.Round = r.HeartbeatRound + 1
 		a.Seq = r.Accepted.Seq + uint64(g.rng.IntN(2))
 		a.Committed = a.Seq - uint64(g.rng.IntN(2))
 	}
@@ -181,9 +181,9 @@ func (g *generator) aReply(i int) rules.Frame {
 		f.From = g.aMember()
 	}
 	m, h := &t.Members[f.From%rules.Slots], &t.Heard[f.From%rules.Slots]
-	f.Kind = pick(g.rng, rules.KindEcho, rules.KindEcho, rules.KindEcho, rules.KindPromise, rules.KindAnswer)
+	f.Kind = pick(g.rng, rules.KindReply, rules.KindReply, rules.KindReply, rules.KindPromise, rules.KindAnswer)
 	if t.Preparing != 0 {
-		f.Kind = pick(g.rng, rules.KindEcho, rules.KindPromise, rules.KindPromise, rules.KindPromise, rules.KindAnswer)
+		f.Kind = pick(g.rng, rules.KindReply, rules.KindPromise, rules.KindPromise, rules.KindPromise, rules.KindAnswer)
 	}
 	f.Ballot = t.Ballot
 	if g.chance(20) {
@@ -195,8 +195,8 @@ func (g *generator) aReply(i int) rules.Frame {
 	f.Sent = g.now - rules.Time(g.near(pick(g.rng, t.WindowNS, uint64(g.rng.IntN(int(t.WindowNS)+2)))))
 	f.Reply = rules.Reply{
 		Incarnation: m.Expected, Promised: t.Ballot, Committed: g.near(t.Seq), Roster: g.rng.Uint64(), SilenceUS: g.rng.Uint32(),
-		Keys:       rules.KeyIDs{g.rng.Uint32(), g.rng.Uint32()},
-		AgentAgeMS: g.rng.Uint32(), Health: uint16(g.rng.Uint32()), WireMin: uint8(g.rng.IntN(3)), WireMax: uint8(g.rng.IntN(3)),
+		Keys:        rules.KeyIDs{g.rng.Uint32(), g.rng.Uint32()},
+		DaemonAgeMS: g.rng.Uint32(), Health: uint16(g.rng.Uint32()), WireMin: uint8(g.rng.IntN(3)), WireMax: uint8(g.rng.IntN(3)),
 		Accepted: rules.Proposal{Ballot: t.Ballot, Seq: t.Seq, Digest: g.rng.Uint64(), Roster: g.rng.Uint64(), New: t.New, Old: t.Old},
 		Below: rules.Report{
 			Seq: g.rng.Uint64(), Digest: g.rng.Uint64(), Members: g.someMembers(rules.Slots),
@@ -279,8 +279,8 @@ func (g *generator) aPacket() []byte {
 	}
 	frame := wire.AppendFrame(nil, &f, &testKeys)
 	g.nextRail()
-	if taken := g.stats[rules.ReasonEchoTaken]; taken != g.echoes || g.last != nil && g.chance(2) {
-		frame, g.echoes = g.last, taken // Repeat the last frame on the next rail.
+	if taken := g.stats[rules.ReasonReplyTaken]; taken != g.replies || g.last != nil && g.chance(2) {
+		frame, g.replies = g.last, taken // Repeat the last frame on the next rail.
 	}
 	g.last = frame
 	if g.chance(4) { // garbage with a valid tag
@@ -374,11 +374,12 @@ func (g *generator) garbled(b []byte) []byte {
 // incarnationOf returns the incarnation of the member in a slot.
 func incarnationOf(slot int) uint64 { return 0x1000 + uint64(slot) }
 
-// aCommand returns a command that usually keeps the register in a group and the tally active.
-func (g *generator) aCommand(i int) rules.Command {
+// anOperation returns an operation that usually keeps the register in a group and the tally active.
+func (g *generator) anOperation(i int) rules.Operation {
 	r, t := &g.registers[i], &g.tallies[i/2]
-	c := rules.Command{
-		Kind:    pick(g.rng, rules.CommandAsk, rules.CommandBeat, rules.CommandBeat, rules.CommandHold, rules.CommandKeys, rules.CommandReport),
+	c := rules.Operation{
+		Kind: pick(g.rng, rules.OperationAsk, rules.OperationHeartbeat, rules.OperationHeartbeat,
+			rules.OperationHold, rules.OperationKeys, rules.OperationReport),
 		Cluster: 0xc1, Instance: 3,
 		Incarnation: g.rng.Uint64(), Level: uint8(i / 2), Seat: uint8(i % 2),
 		Group: uint16(i), Slot: g.slotFor(i), Preparing: uint32(g.rng.IntN(4) / 3),
@@ -389,17 +390,17 @@ func (g *generator) aCommand(i int) rules.Command {
 			Seq: g.rng.Uint64(), Digest: g.rng.Uint64(), Members: g.someMembers(r.Slot), Generation: uint16(g.rng.IntN(3)), Group: uint16(i),
 		},
 	}
-	c.Beats = rules.Beats{
+	c.Heartbeats = rules.Heartbeats{
 		Committed: c.Seq - uint64(g.rng.IntN(2)), Digest: g.rng.Uint64(), Roster: r.Rosters[0], Epoch: g.rng.Uint64(), EpochDigest: g.rng.Uint64(),
 		Upper: uint32(g.rng.IntN(2)), GraceNS: uint64(time.Second), Tell: g.near(t.Round), Parted: g.someMembers(rules.Slots),
-		Withheld: g.someMembers(rules.Slots), Kin: g.someMembers(r.Slot), Began: uint64(g.rng.IntN(2)),
+		Withheld: g.someMembers(rules.Slots), OwnSlots: g.someMembers(r.Slot), Began: uint64(g.rng.IntN(2)),
 		IntervalUS: uint32(pick(g.rng, 0, 1000, 1000, 3000)), LeaseUS: pick(g.rng, uint32(g.rng.IntN(10_000)), g.rng.Uint32()),
 		Rounds: uint32(g.rng.IntN(9)), StaleMS: g.rng.Uint32(), Patience: [...]uint32{0, 1, 2, 3, 64}[g.rng.IntN(5)],
 		CalmUntil: g.now - rules.Time(g.near(uint64(g.rng.IntN(3_000_000)))), Key: uint8(g.rng.IntN(wire.KeySlots)),
 	}
 	c.Now = uint32(g.rng.IntN(2))
 	if g.chance(10) {
-		c.Stale, c.Beats.GraceNS = g.someMembers(rules.Slots), uint64(t.Heard[r.Slot%rules.Slots].AgentAgeMS)*uint64(time.Millisecond)
+		c.Stale, c.Heartbeats.GraceNS = g.someMembers(rules.Slots), uint64(t.Heard[r.Slot%rules.Slots].DaemonAgeMS)*uint64(time.Millisecond)
 	}
 	if g.chance(20) {
 		c.Silent, c.Since = g.someMembers(rules.Slots), g.now-rules.Time(g.rng.IntN(3_000_000))
@@ -410,11 +411,11 @@ func (g *generator) aCommand(i int) rules.Command {
 	}
 	switch {
 	case r.State == rules.RegisterVacant && g.chance(70):
-		c.Kind = rules.CommandJoin
+		c.Kind = rules.OperationJoin
 	case r.State == rules.RegisterOut && g.chance(60) || g.chance(3):
-		c.Kind = rules.CommandVacate
+		c.Kind = rules.OperationVacate
 	case g.chance(3):
-		c.Kind = rules.CommandJoin // The register ignores this if it is not vacant.
+		c.Kind = rules.OperationJoin // The register ignores this if it is not vacant.
 	}
 	return c
 }

@@ -32,7 +32,7 @@ func (k *Plane) fillRegisters() error {
 
 func (k *Plane) fillRegister(p rules.Place) error {
 	if k.predecessor == nil { // Rosters distinguish a host's two slots at a level by their incarnations.
-		return k.ops.apply(rules.Command{Kind: rules.CommandVacate, Level: p.Level(), Seat: p.Seat(), Incarnation: plane.NewIncarnation()})
+		return k.ops.apply(rules.Operation{Kind: rules.OperationVacate, Level: p.Level(), Seat: p.Seat(), Incarnation: plane.NewIncarnation()})
 	}
 	r := k.predecessor.Registers[p]
 	r.Version, *plane.MinorVersion(&r) = 0, 0 // An odd version would make readers wait for a write to end.

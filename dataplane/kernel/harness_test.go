@@ -194,7 +194,7 @@ func (k *testKernel) execute(o testOp, body []byte) (testOp, []byte) {
 	k.opBuf = append(append(k.opBuf[:0], unsafe.Slice((*byte)(unsafe.Pointer(&o)), unsafe.Sizeof(o))...), body...)
 	program := progTick
 	switch o.op {
-	case opCommand:
+	case opApply:
 		program = progControl
 	case opWatch:
 		program = progWatch
@@ -207,8 +207,8 @@ func (k *testKernel) execute(o testOp, body []byte) (testOp, []byte) {
 	return back, out[unsafe.Sizeof(o):]
 }
 
-// command runs the BPF version of rules.Apply.
-func (k *testKernel) command(index int, c *rules.Command) {
+// operation runs the BPF version of rules.Apply.
+func (k *testKernel) operation(index int, c *rules.Operation) {
 	k.Helper()
 	b := unsafe.Slice((*byte)(unsafe.Pointer(c)), unsafe.Sizeof(*c))
 	k.execute(testOp{op: 1, level: uint32(index / 2), seat: uint32(index % 2)}, b)
@@ -222,8 +222,8 @@ func (k *testKernel) deliver(index int, frame []byte) (rules.Reason, rules.Wake,
 	return rules.Reason(back.reason), rules.Wake(back.wake), out[:wire.FrameLen]
 }
 
-// beat runs the BPF version of rules.Tally.Beat, and returns the frame that is ready to send.
-func (k *testKernel) beat(index int) (testOp, []byte) {
+// heartbeat runs the BPF version of rules.Tally.Heartbeat, and returns the frame that is ready to send.
+func (k *testKernel) heartbeat(index int) (testOp, []byte) {
 	k.Helper()
 	back, out := k.execute(testOp{op: 4, level: uint32(index / 2), seat: uint32(index % 2)}, make([]byte, 2*wire.FrameLen))
 	return back, out[:wire.FrameLen]

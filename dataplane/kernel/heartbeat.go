@@ -12,11 +12,11 @@ import (
 	"rollcall/dataplane/wire"
 )
 
-// beat builds the heartbeat of a place, if one is due or was requested. The returned header says whether there is one,
-// and lists its recipients. The bytes are ready to send, and valid until the next operation.
-func (c *opRunner) beat(p rules.Place) ([]byte, opHeader, error) {
+// heartbeat builds the heartbeat of a place, if one is due or was requested. The returned header says whether there is
+// one, and lists its recipients. The bytes are ready to send, and valid until the next operation.
+func (c *opRunner) heartbeat(p rules.Place) ([]byte, opHeader, error) {
 	clear(c.in[opHeaderLen:])
-	back, err := c.run(c.tick, opBeat, p, 2*wire.FrameLen)
+	back, err := c.run(c.tick, opHeartbeat, p, 2*wire.FrameLen)
 	if err != nil {
 		return nil, opHeader{}, fmt.Errorf("build a heartbeat: %w", err)
 	}
@@ -37,9 +37,9 @@ func (k *Plane) due() rules.Time {
 func (k *Plane) dueAt(level int) rules.Time {
 	a := &k.pages.tallies[level].Asking
 	switch {
-	case atomic.LoadUint32(&a.Beating) == 0:
+	case atomic.LoadUint32(&a.Heartbeating) == 0:
 		return rules.MaxTime
-	case atomic.LoadUint32(&a.Ordered) != 0:
+	case atomic.LoadUint32(&a.Requested) != 0:
 		return 0
 	case k.clock != nil && k.clock.ticking(k.Now()):
 		return rules.MaxTime
@@ -47,44 +47,44 @@ func (k *Plane) dueAt(level int) rules.Time {
 	return rules.Time(atomic.LoadUint64((*uint64)(&a.DueAt)))
 }
 
-// sendDueBeats sends the heartbeats that are due.
-func (k *Plane) sendDueBeats(now rules.Time) {
+// sendDueHeartbeats sends the heartbeats that are due.
+func (k *Plane) sendDueHeartbeats(now rules.Time) {
 	for level := range k.pages.tallies {
 		if now >= k.dueAt(level) {
-			k.beat(rules.SeatAt(uint8(level)))
+			k.heartbeat(rules.SeatAt(uint8(level)))
 			k.startClockUpkeep()
 		}
 	}
 }
 
-// beatNow sends a heartbeat that a command has just requested. If the kernel's clock is ticking, it triggers an extra
-// tick, because this thread would need one system call per member. If the tick does not send the heartbeat immediately,
-// this thread does.
-func (k *Plane) beatNow(p rules.Place) {
-	ordered := &k.pages.tallies[p.Level()].Asking.Ordered
+// heartbeatNow sends a heartbeat that an operation has just requested. If the kernel's clock is ticking, it triggers an
+// extra tick, because this thread would need one system call per member. If the tick does not send the heartbeat
+// immediately, this thread does.
+func (k *Plane) heartbeatNow(p rules.Place) {
+	ordered := &k.pages.tallies[p.Level()].Asking.Requested
 	if k.clock == nil || !k.clock.ticking(k.Now()) || k.clock.seed(immediateFrame) != nil || atomic.LoadUint32(ordered) != 0 {
-		k.beat(p)
+		k.heartbeat(p)
 		return
 	}
 	k.sendErrs[p.Level()] = nil
 }
 
-// beat sends a heartbeat from this thread, if one is due or was requested.
-func (k *Plane) beat(p rules.Place) {
-	signed, o, err := k.ops.beat(p)
+// heartbeat sends a heartbeat from this thread, if one is due or was requested.
+func (k *Plane) heartbeat(p rules.Place) {
+	signed, o, err := k.ops.heartbeat(p)
 	k.pending[p] |= rules.Wake(o.wake)
 	if o.sent != 0 {
-		k.threadBeats[p.Level()].Add(1)
-		k.beatCPU.Note()
+		k.threadHeartbeats[p.Level()].Add(1)
+		k.heartbeatCPU.Note()
 		o.to.Clear(k.pages.registers[p].Slot) // The local register has already voted.
-		err = k.sendBeat(p, signed, o.to)
+		err = k.sendHeartbeat(p, signed, o.to)
 	}
 	k.sendErrs[p.Level()] = err
 }
 
-// sendBeat sends a signed heartbeat and its retries. Above level 0, it also delivers the heartbeat to this node's other
-// register, and sends a separate frame to each seat.
-func (k *Plane) sendBeat(p rules.Place, signed []byte, to rules.Bitmap) error {
+// sendHeartbeat sends a signed heartbeat and its retries. Above level 0, it also delivers the heartbeat to this node's
+// other register, and sends a separate frame to each seat.
+func (k *Plane) sendHeartbeat(p rules.Place, signed []byte, to rules.Bitmap) error {
 	tally := k.pages.tallies[p.Level()].Asking
 	if p.Level() == 0 && tally.Doubtful.Empty() {
 		return k.transport.Send(0, signed, to)
@@ -131,15 +131,15 @@ func (k *Plane) reportClockError(err error) {
 
 // describePacing fills in the current pacer and its statistics.
 func (k *Plane) describePacing(p *plane.Pacing) {
-	p.Pacer, p.CPU = plane.PacerThread, k.beatCPU.Last()
+	p.Pacer, p.CPU = plane.PacerThread, k.heartbeatCPU.Last()
 	for level := range k.pages.tallies {
-		interval := k.beatInterval(level)
+		interval := k.heartbeatInterval(level)
 		if interval == 0 {
 			continue
 		}
-		l := plane.PacedLevel{Level: uint8(level), Interval: interval, Thread: k.threadBeats[level].Load()}
+		l := plane.PacedLevel{Level: uint8(level), Interval: interval, Thread: k.threadHeartbeats[level].Load()}
 		if k.clock != nil {
-			l.Kernel = atomic.LoadUint64(&k.clock.pace.Beats[level])
+			l.Kernel = atomic.LoadUint64(&k.clock.pace.Heartbeats[level])
 		}
 		p.Levels = append(p.Levels, l)
 	}
@@ -164,10 +164,10 @@ func (k *Plane) describePacing(p *plane.Pacing) {
 	p.Late, p.Latest = time.Duration(atomic.LoadUint64(&stats.LateNS)), time.Duration(atomic.LoadUint64(&stats.LatestNS))
 }
 
-// beatInterval returns the heartbeat interval of a level, or 0 if this node does not lead it.
-func (k *Plane) beatInterval(level int) time.Duration {
+// heartbeatInterval returns the heartbeat interval of a level, or 0 if this node does not lead it.
+func (k *Plane) heartbeatInterval(level int) time.Duration {
 	a := &k.pages.tallies[level].Asking
-	if atomic.LoadUint32(&a.Beating) == 0 {
+	if atomic.LoadUint32(&a.Heartbeating) == 0 {
 		return 0
 	}
 	return time.Duration(atomic.LoadUint32(&a.IntervalUS)) * time.Microsecond
@@ -182,7 +182,7 @@ func (k *Plane) maintainClock() {
 	}
 	var shortest time.Duration
 	for level := range rules.Levels {
-		if i := k.beatInterval(level); i > 0 && (shortest == 0 || i < shortest) {
+		if i := k.heartbeatInterval(level); i > 0 && (shortest == 0 || i < shortest) {
 			shortest = i
 		}
 	}

@@ -23,15 +23,15 @@ func (k *testKernel) lead(members uint16) *tallyPage {
 	for s := range members {
 		all.Set(s)
 	}
-	c := beatCommand(&rules.Roster{}, all)
-	k.command(0, &c)
-	k.register(0).AgentAt = plane.Now()
+	c := heartbeatOperation(&rules.Roster{}, all)
+	k.operation(0, &c)
+	k.register(0).DaemonAt = plane.Now()
 	return k.tally(0)
 }
 
 // answerAllRounds marks all rounds so far as answered by all members, and requests the next one.
 func answerAllRounds(t *tallyPage) {
-	t.Ordered = 1
+	t.Requested = 1
 	for s := range t.Heard {
 		t.Heard[s].Round, t.Heard[s].Answered, t.Heard[s].InTime = t.Round, ^uint64(0), ^uint64(0)
 	}
@@ -44,16 +44,16 @@ func report(b *testing.B, took []time.Duration, each string) {
 	b.ReportMetric(float64(took[len(took)*99/100]), "p99-ns/"+each)
 }
 
-// BenchmarkKernelBeat measures building one heartbeat in the kernel for a healthy group: the sweep over all slots, the
-// frame, the leader's own vote and the tag.
-func BenchmarkKernelBeat(b *testing.B) {
+// BenchmarkKernelHeartbeat measures building one heartbeat in the kernel for a healthy group: the sweep over all slots,
+// the frame, the leader's own vote and the tag.
+func BenchmarkKernelHeartbeat(b *testing.B) {
 	k := openTestKernelWithClock(b, false)
 	for _, members := range []uint16{16, 256} {
 		b.Run(fmt.Sprint(members), func(b *testing.B) {
 			k.TB = b
 			t := k.lead(members)
 			in := make([]byte, opHeaderLen+2*wire.FrameLen)
-			*(*testOp)(unsafe.Pointer(&in[0])) = testOp{op: opBeat}
+			*(*testOp)(unsafe.Pointer(&in[0])) = testOp{op: opHeartbeat}
 			var took []time.Duration
 			for b.Loop() {
 				answerAllRounds(t)
@@ -99,10 +99,10 @@ func BenchmarkKernelTick(b *testing.B) {
 			report(b, took, "tick")
 			var p pace
 			must.Do(b, k.maps.Pace.Lookup(uint32(0), &p))
-			if sent := p.Beats[0] - before; sent != uint64(len(took)) || p.Unsent != 0 {
+			if sent := p.Heartbeats[0] - before; sent != uint64(len(took)) || p.Unsent != 0 {
 				b.Fatalf("%d of %d heartbeats were sent: %+v", sent, len(took), p)
 			}
-			before = p.Beats[0]
+			before = p.Heartbeats[0]
 		})
 	}
 }
@@ -122,17 +122,17 @@ func BenchmarkKernelFrame(b *testing.B) {
 			return p
 		}},
 		{"beat", func(round uint64) []byte {
-			f := goodBeat()
+			f := goodHeartbeat()
 			f.Round = round
 			return packet(overUDP4, signedFrame(f))
 		}},
 		{"echo", func(round uint64) []byte {
-			f := goodEcho()
+			f := goodReply()
 			f.Round = round
 			return packet(overUDP4, signedFrame(f))
 		}},
 		{"bad-tag", func(round uint64) []byte {
-			f := goodBeat()
+			f := goodHeartbeat()
 			p := packet(overUDP4, signedFrame(f))
 			p[len(p)-1]++
 			return p
@@ -154,8 +154,8 @@ func BenchmarkKernelFrame(b *testing.B) {
 				}
 				report(b, took, "frame")
 				n := *k.counters()
-				if kind.name == "beat" && n[rules.ReasonBeatTaken]-before[rules.ReasonBeatTaken] != uint64(b.N) ||
-					kind.name == "echo" && n[rules.ReasonEchoTaken]-before[rules.ReasonEchoTaken] != uint64(b.N) {
+				if kind.name == "beat" && n[rules.ReasonHeartbeatTaken]-before[rules.ReasonHeartbeatTaken] != uint64(b.N) ||
+					kind.name == "echo" && n[rules.ReasonReplyTaken]-before[rules.ReasonReplyTaken] != uint64(b.N) {
 					b.Fatalf("not every %s was accepted: %v", kind.name, n)
 				}
 			})

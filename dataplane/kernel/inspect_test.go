@@ -49,9 +49,9 @@ func TestInspectReadsPinnedMaps(t *testing.T) {
 	maps := pinInspectMaps(t, pinDir, "tofu")
 	// Slot 200 is a candidate, and slot 1 is the leader.
 	r := rules.Register{
-		State: rules.RegisterMember, Instance: 3, Group: 4, Slot: 1, Promised: rules.NewBallot(6, 9, 200), BeatBallot: rules.NewBallot(5, 6, 1),
+		State: rules.RegisterMember, Instance: 3, Group: 4, Slot: 1, Promised: rules.NewBallot(6, 9, 200), HeartbeatBallot: rules.NewBallot(5, 6, 1),
 	}
-	r.Committed = rules.Commit{Ballot: r.BeatBallot, Seq: 17, Members: rules.Of(1, 200)}
+	r.Committed = rules.Commit{Ballot: r.HeartbeatBallot, Seq: 17, Members: rules.Of(1, 200)}
 	put(t, maps[MapGroup], 0, &r)
 	for slot, name := range map[uint32]string{1: "cn001", 200: "cn200"} {
 		m := rules.Member{Expected: uint64(slot) + 1000, State: uint32(view.Alive)}
@@ -66,7 +66,7 @@ func TestInspectReadsPinnedMaps(t *testing.T) {
 	}
 	p, err := Inspect(pinDir, "tofu")
 	must.Do(t, err)
-	if p.Register != r || p.Frames[rules.ReasonBadTag] != 42 || p.Frames[rules.ReasonBeatTaken] != 0 {
+	if p.Register != r || p.Frames[rules.ReasonBadTag] != 42 || p.Frames[rules.ReasonHeartbeatTaken] != 0 {
 		t.Errorf("register %+v, frames %v", p.Register, p.Frames)
 	}
 	want := &view.View{

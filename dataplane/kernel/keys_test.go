@@ -32,8 +32,8 @@ func TestKernelKeys(t *testing.T) {
 		t.Helper()
 		round++
 		leader.Stamp(0)
-		c := beatCommand(roster, both)
-		c.Beats.Key, c.Beats.IntervalUS = key, 1_000_000_000 // so long that no other heartbeat follows
+		c := heartbeatOperation(roster, both)
+		c.Heartbeats.Key, c.Heartbeats.IntervalUS = key, 1_000_000_000 // so long that no other heartbeat follows
 		must.Do(t, errors.Join(leader.Apply(c), leader.Trouble()))
 	}
 	until := func(what string, ok func() bool) {

@@ -103,14 +103,14 @@ func TestSharedStructs(t *testing.T) {
 	for c, twin := range map[string]any{
 		"rc_group":     rules.Register{},
 		"rc_tally":     tallyPage{},
-		"rc_beats":     rules.Beats{},
+		"rc_beats":     rules.Heartbeats{},
 		"rc_heard":     rules.Heard{},
 		"rc_member":    rules.Member{},
 		"rc_proposal":  rules.Proposal{},
 		"rc_commit":    rules.Commit{},
 		"rc_report":    rules.Report{},
-		"rc_echoed":    rules.Echoed{},
-		"rc_command":   rules.Command{},
+		"rc_echoed":    rules.Replied{},
+		"rc_command":   rules.Operation{},
 		"rc_op_header": testOp{},
 		"rc_event":     testEvent{},
 		"rc_peer":      peer{},
@@ -150,9 +150,9 @@ func TestWireLayout(t *testing.T) {
 	}{
 		{"rc_wire_header", 0, rules.KindPrepare,
 			func(f *rules.Frame) any { head := *f; head.Ask, head.Reply = rules.Ask{}, rules.Reply{}; return head }},
-		{"rc_wire_ask", 64, rules.KindBeat, func(f *rules.Frame) any { return f.Ask }},
+		{"rc_wire_ask", 64, rules.KindHeartbeat, func(f *rules.Frame) any { return f.Ask }},
 		{"rc_wire_ask", 64, rules.KindPrepare, func(f *rules.Frame) any { return f.Ask }},
-		{"rc_wire_reply", 64, rules.KindEcho, func(f *rules.Frame) any { return f.Reply }},
+		{"rc_wire_reply", 64, rules.KindReply, func(f *rules.Frame) any { return f.Reply }},
 	} {
 		var s *btf.Struct
 		must.Do(t, types.TypeByName(c.part, &s))
@@ -168,7 +168,7 @@ func TestWireLayout(t *testing.T) {
 		}
 		before := read(func([]byte) {})
 		for _, f := range fieldsOfC(t, s, "", c.at) {
-			other := map[rules.Kind]string{rules.KindBeat: "prior", rules.KindPrepare: "epochdigest"}[c.kind]
+			other := map[rules.Kind]string{rules.KindHeartbeat: "prior", rules.KindPrepare: "epochdigest"}[c.kind]
 			if slices.Contains([]string{"magic", "version", "tag", other}, f.name) {
 				continue
 			}

@@ -23,7 +23,7 @@ func TestKernelMigratesRegisters(t *testing.T) {
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
 	w.Enter(t, 0)
 	leader, member := pair[0], pair[1]
-	leader.beat(t, roster)
+	leader.heartbeat(t, roster)
 	leader.waitFor(t, rules.WakeQuorum)
 	before, _ := member.state(both)
 	must.Do(t, member.Close())
@@ -39,15 +39,15 @@ func TestKernelMigratesRegisters(t *testing.T) {
 	}
 	must.Do(t, restarted.Name(0, roster))
 	w.Enter(t, 0)
-	leader.beat(t, roster)
+	leader.heartbeat(t, roster)
 	restarted.waitFor(t, rules.WakeSilent) // The silence timer also works after the migration.
-	if r, _ := restarted.state(both); r.BeatRound != 2 {
+	if r, _ := restarted.state(both); r.HeartbeatRound != 2 {
 		t.Errorf("the member accepted no heartbeat after the migration: %v", planetest.Counted(restarted))
 	}
 	restarted.Close()
 	w.Enter(t, 1)
 	third := openAsService(t, member.opt)
-	if r := &third.pages.registers[0]; r.Incarnation != want.Incarnation || r.BeatRound != 2 {
+	if r := &third.pages.registers[0]; r.Incarnation != want.Incarnation || r.HeartbeatRound != 2 {
 		t.Errorf("register adopted after the migration: %+v", r)
 	}
 	third.Close()
@@ -62,7 +62,7 @@ func TestKernelMigratesRegisters(t *testing.T) {
 	}
 	must.Do(t, err)
 	fourth := openAsService(t, member.opt)
-	if r := &fourth.pages.registers[0]; r.Incarnation != want.Incarnation || r.BeatRound != 2 {
+	if r := &fourth.pages.registers[0]; r.Incarnation != want.Incarnation || r.HeartbeatRound != 2 {
 		t.Errorf("register migrated again after a crash: %+v", r)
 	}
 }
@@ -136,7 +136,7 @@ func TestMigrationRejectsResizedField(t *testing.T) {
 		t.Fatalf("migrating a field that grew: got error %v", err)
 	}
 	w.Enter(t, 0)
-	leader.beat(t, roster)
+	leader.heartbeat(t, roster)
 	leader.waitFor(t, rules.WakeQuorum)
 }
 

@@ -49,7 +49,7 @@ func TestMemberAnswersAfterEveryChangeOfMode(t *testing.T) {
 				member = reopenIn(t, member, attach)
 				expectMode(t, member, attach, "")
 				w.Enter(t, 0)
-				pair[0].beat(t, roster)
+				pair[0].heartbeat(t, roster)
 				pair[0].awaitReply(t, 1, uint64(round)+1)
 			}
 		})
@@ -72,7 +72,7 @@ func TestFailedChangeOfModeKeepsTheEntryProgram(t *testing.T) {
 		t.Errorf("after another tool detached the program, the mode is %s", d.Attach)
 	}
 	w.Enter(t, 0)
-	pair[0].beat(t, roster)
+	pair[0].heartbeat(t, roster)
 	pair[0].awaitReply(t, 1, 1)
 }
 
@@ -83,10 +83,10 @@ func TestDisruptiveChangeOfModeWaitsUntilTheNodeHasLeft(t *testing.T) {
 	opt.Rails, opt.Attach = []plane.Rail{planetest.AddTun(t, netlink.TUNTAP_MODE_TAP)}, plane.AttachTC
 	k := openKernel(t, opt)
 	for _, change := range [][2]string{{plane.AttachTC, plane.AttachNative}, {plane.AttachNative, plane.AttachTC}} {
-		must.Do(t, k.Apply(rules.Command{Kind: rules.CommandJoin, Cluster: k.opt.ClusterID, Instance: 1}))
+		must.Do(t, k.Apply(rules.Operation{Kind: rules.OperationJoin, Cluster: k.opt.ClusterID, Instance: 1}))
 		k = reopenIn(t, k, change[1])
 		expectMode(t, k, change[0], "driver tun may reset the link")
-		must.Do(t, k.Apply(rules.Command{Kind: rules.CommandVacate}))
+		must.Do(t, k.Apply(rules.Operation{Kind: rules.OperationVacate}))
 		k = reopenIn(t, k, change[1])
 		expectMode(t, k, change[1], "")
 	}

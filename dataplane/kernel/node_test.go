@@ -80,13 +80,13 @@ func newPair(t testing.TB, change func(end int, o *plane.Options)) (*planetest.W
 		opt := planetest.Options(planetest.PinDir(t))
 		change(i, &opt)
 		pair[i] = &testNode{Plane: openKernel(t, opt), end: i, slot: uint16(i), roster: roster}
-		roster.Seats = append(roster.Seats, rules.Entry{Slot: uint16(i), Peer: rules.Peer{
+		roster.Entries = append(roster.Entries, rules.Entry{Slot: uint16(i), Peer: rules.Peer{
 			Name: []string{"cn001", "cn002"}[i], Incarnation: pair[i].incarnation(), RPC: "x:1", Rails: planetest.Endpoints(pair[i]),
 		}})
 	}
 	for i, s := range pair {
 		w.Enter(t, i)
-		planetest.Join(t, s, rules.Command{Cluster: s.opt.ClusterID, Instance: 1, Slot: s.slot}, roster)
+		planetest.Join(t, s, rules.Operation{Cluster: s.opt.ClusterID, Instance: 1, Slot: s.slot}, roster)
 	}
 	return w, pair, roster
 }
@@ -120,7 +120,7 @@ func (s *testNode) Stamp(health uint16) {
 }
 
 // Apply is like Plane.Apply, but also waits for the tasks that it starts.
-func (s *testNode) Apply(c rules.Command) error {
+func (s *testNode) Apply(c rules.Operation) error {
 	defer s.awaitWorker()
 	return s.Plane.Apply(c)
 }
@@ -152,28 +152,28 @@ func (s *testNode) waitFor(t *testing.T, bit rules.Wake) {
 
 var both = rules.Of(0, 1)
 
-// beatCommand returns a command that makes slot 0 send heartbeats, the first one immediately.
-func beatCommand(roster *rules.Roster, to rules.Bitmap) rules.Command {
-	return rules.Command{
-		Kind: rules.CommandBeat, Now: 1, Ballot: rules.NewBallot(0, 1, 0), Seq: 1, New: to, Old: to, WindowNS: uint64(time.Second),
-		Beats: rules.Beats{
+// heartbeatOperation returns an operation that makes slot 0 send heartbeats, the first one immediately.
+func heartbeatOperation(roster *rules.Roster, to rules.Bitmap) rules.Operation {
+	return rules.Operation{
+		Kind: rules.OperationHeartbeat, Now: 1, Ballot: rules.NewBallot(0, 1, 0), Seq: 1, New: to, Old: to, WindowNS: uint64(time.Second),
+		Heartbeats: rules.Heartbeats{
 			Digest: 77, Roster: roster.Version(), IntervalUS: 10_000, Rounds: 5, LeaseUS: 35_000,
 			GraceNS: 1 << 62, StaleMS: 1 << 31,
 		},
 	}
 }
 
-// beat makes the leader in slot 0 send its next heartbeat to both members immediately.
-func (s *testNode) beat(t *testing.T, roster *rules.Roster) {
+// heartbeat makes the leader in slot 0 send its next heartbeat to both members immediately.
+func (s *testNode) heartbeat(t *testing.T, roster *rules.Roster) {
 	t.Helper()
 	s.Stamp(0)
-	must.Do(t, errors.Join(s.Apply(beatCommand(roster, both)), s.Trouble()))
+	must.Do(t, errors.Join(s.Apply(heartbeatOperation(roster, both)), s.Trouble()))
 }
 
-// beatRequest builds a heartbeat from slot 0 by hand.
-func beatRequest(s *testNode, roster *rules.Roster, round uint64) rules.Outgoing {
+// heartbeatRequest builds a heartbeat from slot 0 by hand.
+func heartbeatRequest(s *testNode, roster *rules.Roster, round uint64) rules.Outgoing {
 	return rules.Outgoing{To: both, Frame: rules.Frame{
-		Kind: rules.KindBeat, Cluster: s.opt.ClusterID, Instance: 1, From: 0, To: rules.ToAll,
+		Kind: rules.KindHeartbeat, Cluster: s.opt.ClusterID, Instance: 1, From: 0, To: rules.ToAll,
 		Ballot: rules.NewBallot(0, 1, 0), Round: round,
 		Ask: rules.Ask{
 			Seq: 1, Digest: 77, Roster: roster.Version(), IntervalUS: 10_000, Rounds: 5, LeaseUS: 35_000,

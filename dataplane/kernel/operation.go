@@ -26,10 +26,10 @@ type opHeader struct {
 }
 
 const (
-	opCommand = 1
-	opDeliver = 2
-	opWatch   = 3
-	opBeat    = 4
+	opApply     = 1
+	opDeliver   = 2
+	opWatch     = 3
+	opHeartbeat = 4
 
 	opHeaderLen = int(unsafe.Sizeof(opHeader{}))
 )
@@ -47,9 +47,9 @@ const maxOpAttempts = 100
 // opRunner executes operations by running a BPF program. This is how the daemon changes registers and tallies under the
 // same lock as the frame logic.
 type opRunner struct {
-	control *ebpf.Program // rc_control, which executes opCommand
+	control *ebpf.Program // rc_control, which executes opApply
 	watch   *ebpf.Program // rc_watch, which executes opWatch; nil if the kernel has no BPF timers
-	tick    *ebpf.Program // rc_tick, which executes opDeliver and opBeat; nil until awaitTick has succeeded
+	tick    *ebpf.Program // rc_tick, which executes opDeliver and opHeartbeat; nil until awaitTick has succeeded
 	in      [opHeaderLen + 2*wire.FrameLen]byte
 	result  *opResult // the mapped value of rc_result
 	mapped  []byte
@@ -90,10 +90,10 @@ func (c *opRunner) run(program *ebpf.Program, op uint32, p rules.Place, n int) (
 	}
 }
 
-// apply executes a command.
-func (c *opRunner) apply(cmd rules.Command) error {
+// apply executes an operation.
+func (c *opRunner) apply(cmd rules.Operation) error {
 	n := copy(c.in[opHeaderLen:], plane.BytesOf(&cmd))
-	if _, err := c.run(c.control, opCommand, cmd.Place(), n); err != nil {
+	if _, err := c.run(c.control, opApply, cmd.Place(), n); err != nil {
 		return fmt.Errorf("apply command %d: %w", cmd.Kind, err)
 	}
 	return nil
@@ -181,7 +181,7 @@ func newStamper(register *ebpf.Map) (*stamper, error) {
 			asm.FnMapLookupElem.Call(),
 			asm.JEq.Imm(asm.R0, 0, "out"),
 			asm.StoreMem(asm.R0, int16(unsafe.Offsetof(r.Health)), asm.R6, asm.Word),
-			asm.StoreMem(asm.R0, int16(unsafe.Offsetof(r.AgentAt)), asm.R7, asm.DWord),
+			asm.StoreMem(asm.R0, int16(unsafe.Offsetof(r.DaemonAt)), asm.R7, asm.DWord),
 		)
 	}
 	code = append(code, asm.Mov.Imm(asm.R0, 0).WithSymbol("out"), asm.Return())

@@ -30,9 +30,9 @@ func TestInterruptedOperationRunsOnce(t *testing.T) {
 		return 0, unix.EINTR
 	}
 
-	c := leaderCommand(rules.Of(ownSlot), 4)
+	c := leaderOperation(rules.Of(ownSlot), 4)
 	must.Do(t, ops.apply(c))
-	signed, header, err := ops.beat(0)
+	signed, header, err := ops.heartbeat(0)
 	must.Do(t, err)
 	f, why := wire.ParseFrame(signed, &testKeys)
 	if why != rules.ReasonNone || f.Round != 1 || header.sent != 1 || rules.Wake(header.wake)&rules.WakeQuorum == 0 {
@@ -41,7 +41,7 @@ func TestInterruptedOperationRunsOnce(t *testing.T) {
 	if calls != 4 {
 		t.Errorf("two operations took %d system calls, want 4", calls)
 	}
-	if err := ops.apply(rules.Command{Kind: 99}); !errors.Is(err, unix.EINTR) {
+	if err := ops.apply(rules.Operation{Kind: 99}); !errors.Is(err, unix.EINTR) {
 		t.Errorf("an invalid command returned error %v, want EINTR after the last attempt", err)
 	}
 }

@@ -25,10 +25,10 @@ const (
 	packetTime     = rules.Time(1_000_000_000)
 )
 
-// goodBeat returns a heartbeat that a joining register in slot 5 of group 7 accepts.
-func goodBeat() rules.Frame {
+// goodHeartbeat returns a heartbeat that a joining register in slot 5 of group 7 accepts.
+func goodHeartbeat() rules.Frame {
 	return rules.Frame{
-		Kind: rules.KindBeat, Cluster: packetCluster, Instance: packetInstance, Group: 7,
+		Kind: rules.KindHeartbeat, Cluster: packetCluster, Instance: packetInstance, Group: 7,
 		From: leaderSlot, To: rules.ToAll, Ballot: rules.NewBallot(1, 1, leaderSlot), Round: 10, Sent: 77,
 		Ask: rules.Ask{
 			Seq: 4, Committed: 3, Digest: 0xd4, Roster: 0x4057, Epoch: 9,
@@ -39,14 +39,14 @@ func goodBeat() rules.Frame {
 	}
 }
 
-// goodEcho returns slot 2's reply to the heartbeat of round 10 from this host, which leads in slot 5.
-func goodEcho() rules.Frame {
+// goodReply returns slot 2's reply to the heartbeat of round 10 from this host, which leads in slot 5.
+func goodReply() rules.Frame {
 	ballot := rules.NewBallot(1, 1, ownSlot)
 	return rules.Frame{
-		Kind: rules.KindEcho, Cluster: packetCluster, Instance: packetInstance, Group: 7,
+		Kind: rules.KindReply, Cluster: packetCluster, Instance: packetInstance, Group: 7,
 		From: leaderSlot, To: ownSlot, Ballot: ballot, Round: 10, Sent: packetTime - 1000,
 		Reply: rules.Reply{
-			Incarnation: 0x12, Promised: ballot, Committed: 3, Roster: 0x4057, SilenceUS: 10, AgentAgeMS: 20, Health: 1,
+			Incarnation: 0x12, Promised: ballot, Committed: 3, Roster: 0x4057, SilenceUS: 10, DaemonAgeMS: 20, Health: 1,
 			Accepted: rules.Proposal{Ballot: ballot, Seq: 4, Digest: 0xd4, Roster: 0x4057, New: rules.Of(2, 5), Old: rules.Of(2, 5)},
 			WireMin:  1, WireMax: 1,
 		},
@@ -56,12 +56,12 @@ func goodEcho() rules.Frame {
 // joinGroup sets up a register in slot 5 of group 7, and a tally for leading that group.
 func (k *testKernel) joinGroup() {
 	k.setTime(packetTime)
-	k.command(0, &rules.Command{Kind: rules.CommandVacate, Incarnation: 0xabc})
-	k.command(0, &rules.Command{Kind: rules.CommandJoin, Cluster: packetCluster, Instance: packetInstance, Group: 7, Slot: ownSlot})
-	k.command(0, &rules.Command{Kind: rules.CommandHold, Rosters: [4]uint64{0x4057}})
+	k.operation(0, &rules.Operation{Kind: rules.OperationVacate, Incarnation: 0xabc})
+	k.operation(0, &rules.Operation{Kind: rules.OperationJoin, Cluster: packetCluster, Instance: packetInstance, Group: 7, Slot: ownSlot})
+	k.operation(0, &rules.Operation{Kind: rules.OperationHold, Rosters: [4]uint64{0x4057}})
 	k.member(0, int(leaderSlot)).Expected = 0x12
-	k.command(0, &rules.Command{
-		Kind: rules.CommandAsk, Ballot: rules.NewBallot(1, 1, ownSlot), Seq: 4, WindowNS: uint64(10 * time.Millisecond),
+	k.operation(0, &rules.Operation{
+		Kind: rules.OperationAsk, Ballot: rules.NewBallot(1, 1, ownSlot), Seq: 4, WindowNS: uint64(10 * time.Millisecond),
 		New: rules.Of(2, 5), Old: rules.Of(2, 5),
 	})
 	k.tally(0).Round = 10
@@ -88,7 +88,7 @@ func inFrame(at int, with ...byte) func([]byte, carrier) []byte {
 // reframe builds a packet with a modified and correctly signed heartbeat.
 func reframe(change func(*rules.Frame)) func([]byte, carrier) []byte {
 	return func(_ []byte, t carrier) []byte {
-		f := goodBeat()
+		f := goodHeartbeat()
 		change(&f)
 		return packet(t, signedFrame(f))
 	}
@@ -115,26 +115,26 @@ var packetCases = []struct {
 	want   verdict
 	reason rules.Reason
 }{
-	{name: "good", want: sent, reason: rules.ReasonBeatTaken},
-	{name: "to own slot", change: reframe(func(f *rules.Frame) { f.To = ownSlot }), want: sent, reason: rules.ReasonBeatTaken},
+	{name: "good", want: sent, reason: rules.ReasonHeartbeatTaken},
+	{name: "to own slot", change: reframe(func(f *rules.Frame) { f.To = ownSlot }), want: sent, reason: rules.ReasonHeartbeatTaken},
 	{name: "roster missing", change: reframe(func(f *rules.Frame) { f.Ask.Roster++ }), want: sent, reason: rules.ReasonRosterMissing},
 	{name: "probe", change: reframe(func(f *rules.Frame) { f.Kind = rules.KindProbe }), want: sent, reason: rules.ReasonProbeAnswered},
 	{name: "prepare", change: reframe(func(f *rules.Frame) { f.Kind = rules.KindPrepare }), want: sent, reason: rules.ReasonPromised},
 	{name: "leadership transfer to a joining node", change: reframe(func(f *rules.Frame) { f.Kind = rules.KindHandOver }),
 		want: dropped, reason: rules.ReasonOldBallot},
 	{name: "second key", change: func(_ []byte, t carrier) []byte {
-		f := goodBeat()
+		f := goodHeartbeat()
 		f.Key = 1
 		return packet(t, wire.AppendFrame(nil, &f, &testKeys))
-	}, want: sent, reason: rules.ReasonBeatTaken},
-	{name: "group address", only: []carrier{overEther}, change: overwrite(0, hostGroup[:]...), want: sent, reason: rules.ReasonBeatTaken},
+	}, want: sent, reason: rules.ReasonHeartbeatTaken},
+	{name: "group address", only: []carrier{overEther}, change: overwrite(0, hostGroup[:]...), want: sent, reason: rules.ReasonHeartbeatTaken},
 	{name: "trailing bytes after the datagram", only: []carrier{overUDP4, overUDP6},
-		change: func(b []byte, _ carrier) []byte { return append(b, 1, 2) }, want: sent, reason: rules.ReasonBeatTaken},
+		change: func(b []byte, _ carrier) []byte { return append(b, 1, 2) }, want: sent, reason: rules.ReasonHeartbeatTaken},
 
 	{name: "another ethertype", only: []carrier{overEther}, change: overwrite(12, 0x88, 0xb6), want: passed},
 	{name: "another port", only: []carrier{overUDP4}, change: overwrite(36, 0x1e, 0x43), want: passed},
 	{name: "another port", only: []carrier{overUDP6}, change: overwrite(56, 0x1e, 0x43), want: passed},
-	{name: "from another port", only: []carrier{overUDP4}, change: overwrite(34, 0x80, 0x01), want: sent, reason: rules.ReasonBeatTaken},
+	{name: "from another port", only: []carrier{overUDP4}, change: overwrite(34, 0x80, 0x01), want: sent, reason: rules.ReasonHeartbeatTaken},
 	{name: "tcp", only: []carrier{overUDP4}, change: overwrite(23, 6), want: passed},
 	{name: "extension header", only: []carrier{overUDP6}, change: overwrite(20, 0), want: passed},
 	{name: "first fragment", only: []carrier{overUDP4}, change: overwrite(20, 0x20), want: passed},
@@ -144,7 +144,7 @@ var packetCases = []struct {
 
 	{name: "one tag", change: vlan(1), want: passed, reason: rules.ReasonVLANTagged},
 	{name: "two tags", change: vlan(2), want: passed, reason: rules.ReasonVLANTagged},
-	{name: "a priority tag", change: prioritized, want: sent, reason: rules.ReasonBeatTaken},
+	{name: "a priority tag", change: prioritized, want: sent, reason: rules.ReasonHeartbeatTaken},
 	{name: "a priority tag before a tag", change: func(b []byte, t carrier) []byte { return prioritized(vlan(1)(b, t), t) },
 		want: passed, reason: rules.ReasonVLANTagged},
 	{name: "to another MAC", change: overwrite(5, 2), want: passed, reason: rules.ReasonBadDestination},
@@ -178,42 +178,42 @@ var packetCases = []struct {
 	{name: "another slot", change: reframe(func(f *rules.Frame) { f.To = 6 }), want: dropped, reason: rules.ReasonBadSlot},
 	{name: "no such slot", change: reframe(func(f *rules.Frame) { f.To = 300 }), want: dropped, reason: rules.ReasonBadSlot},
 
-	{name: "echo", change: func(_ []byte, t carrier) []byte { return packet(t, signedFrame(goodEcho())) },
-		want: dropped, reason: rules.ReasonEchoTaken},
+	{name: "echo", change: func(_ []byte, t carrier) []byte { return packet(t, signedFrame(goodReply())) },
+		want: dropped, reason: rules.ReasonReplyTaken},
 	{name: "unsolicited promise", change: func(_ []byte, t carrier) []byte {
-		f := goodEcho()
+		f := goodReply()
 		f.Kind = rules.KindPromise
 		return packet(t, signedFrame(f))
 	}, want: dropped, reason: rules.ReasonNotAsking},
 	{name: "relayed to this node", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = ownSlot, rules.FlagRelay, 1 }),
-		want: sent, reason: rules.ReasonBeatTaken},
+		want: sent, reason: rules.ReasonHeartbeatTaken},
 	{name: "relayed by another member", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = 200, rules.FlagRelay, 1 }),
 		want: dropped, reason: rules.ReasonBadSlot},
 	{name: "relay request before any view", change: reframe(func(f *rules.Frame) { f.To, f.Flags, f.Via = 200, rules.FlagRelay, ownSlot }),
 		want: dropped, reason: rules.ReasonBadSlot},
 
 	{name: "answer", change: func(_ []byte, t carrier) []byte {
-		f := goodEcho()
+		f := goodReply()
 		f.Kind = rules.KindAnswer
 		return packet(t, signedFrame(f))
 	}, want: dropped, reason: rules.ReasonAnswerTaken},
 	{name: "reply from another incarnation", change: func(_ []byte, t carrier) []byte {
-		f := goodEcho()
+		f := goodReply()
 		f.Reply.Incarnation++
 		return packet(t, signedFrame(f))
 	}, want: dropped, reason: rules.ReasonStranger},
 	{name: "reply from an empty slot", change: func(_ []byte, t carrier) []byte {
-		f := goodEcho()
+		f := goodReply()
 		f.From = 9
 		return packet(t, signedFrame(f))
 	}, want: dropped, reason: rules.ReasonBadSlot},
 	{name: "reply from a slot out of range", change: func(_ []byte, t carrier) []byte {
-		f := goodEcho()
+		f := goodReply()
 		f.From = 256
 		return packet(t, signedFrame(f))
 	}, want: dropped, reason: rules.ReasonBadSlot},
 	{name: "reply to a future round", change: func(_ []byte, t carrier) []byte {
-		f := goodEcho()
+		f := goodReply()
 		f.Round++
 		return packet(t, signedFrame(f))
 	}, want: dropped, reason: rules.ReasonStale},
@@ -231,7 +231,7 @@ func TestKernelPackets(t *testing.T) {
 				t.Run(entry.name+"/"+tr.String()+"/"+c.name, func(t *testing.T) {
 					k.TB = t
 					k.joinGroup()
-					b := packet(tr, signedFrame(goodBeat()))
+					b := packet(tr, signedFrame(goodHeartbeat()))
 					if c.change != nil {
 						b = c.change(b, tr)
 					}
@@ -265,8 +265,8 @@ func TestKernelAnswer(t *testing.T) {
 				t.Run(entry.name+"/"+tr.String()+tag, func(t *testing.T) {
 					k.TB = t
 					k.joinGroup()
-					beat := goodBeat()
-					ask := packet(tr, signedFrame(beat))
+					heartbeat := goodHeartbeat()
+					ask := packet(tr, signedFrame(heartbeat))
 					if tag != "" {
 						ask = prioritized(ask, tr)
 					}
@@ -275,14 +275,14 @@ func TestKernelAnswer(t *testing.T) {
 					if why != rules.ReasonNone {
 						t.Fatalf("the reply is not a valid frame: %v", why)
 					}
-					a := beat.Ask
+					a := heartbeat.Ask
 					want := rules.Frame{
-						Kind: rules.KindEcho, Cluster: packetCluster, Instance: packetInstance, Group: 7,
-						From: ownSlot, To: leaderSlot, Ballot: beat.Ballot, Round: 10, Sent: 77,
+						Kind: rules.KindReply, Cluster: packetCluster, Instance: packetInstance, Group: 7,
+						From: ownSlot, To: leaderSlot, Ballot: heartbeat.Ballot, Round: 10, Sent: 77,
 						Reply: rules.Reply{
-							Incarnation: 0xabc, Promised: beat.Ballot, Committed: 3, Roster: 0x4057,
-							Accepted:   rules.Proposal{Ballot: beat.Ballot, Seq: 4, Digest: 0xd4, Roster: 0x4057, New: a.New, Old: a.Old},
-							AgentAgeMS: rules.NoAgent, Health: rules.HealthStaysIn, WireMin: 1, WireMax: 1,
+							Incarnation: 0xabc, Promised: heartbeat.Ballot, Committed: 3, Roster: 0x4057,
+							Accepted:    rules.Proposal{Ballot: heartbeat.Ballot, Seq: 4, Digest: 0xd4, Roster: 0x4057, New: a.New, Old: a.Old},
+							DaemonAgeMS: rules.NoDaemon, Health: rules.HealthStaysIn, WireMin: 1, WireMax: 1,
 						},
 					}
 					if diff := cmp.Diff(want, got); diff != "" {
@@ -337,8 +337,8 @@ func TestKernelReportsSilentLeader(t *testing.T) {
 	k.joinGroup()
 	watch()
 	timeout := 3 * time.Millisecond
-	beat := func(round uint64) {
-		f := goodBeat()
+	heartbeat := func(round uint64) {
+		f := goodHeartbeat()
 		f.Round, f.Ask.IntervalUS, f.Ask.Rounds = round, 1000, 5
 		if action, _ := k.run("rc_xdp_door", packet(overEther, signedFrame(f))); action != 3 {
 			t.Fatalf("heartbeat %d was not answered", round)
@@ -355,26 +355,26 @@ func TestKernelReportsSilentLeader(t *testing.T) {
 				continue // The heartbeat itself caused this event.
 			}
 			r := k.register(0)
-			if e.at.Since(r.BeatAt) < timeout || e.ballot != r.Promised || e.seq != r.Committed.Seq {
-				t.Fatalf("%s: unexpected event %+v for the heartbeat at %d", when, e, r.BeatAt)
+			if e.at.Since(r.HeartbeatAt) < timeout || e.ballot != r.Promised || e.seq != r.Committed.Seq {
+				t.Fatalf("%s: unexpected event %+v for the heartbeat at %d", when, e, r.HeartbeatAt)
 			}
 			return
 		}
 	}
-	beat(11)
+	heartbeat(11)
 	silence("first heartbeat")
-	beat(12)
+	heartbeat(12)
 	silence("second heartbeat") // The first silence must not be reported again.
 
 	// The timer stops while the register is vacant, and must work again after a join.
 	k.joinGroup()
 	watch()
-	beat(11)
+	heartbeat(11)
 	silence("after a new join")
 
 	// A running timer switches to the callback of the program that restarts it.
 	watch()
-	beat(12)
+	heartbeat(12)
 	silence("after restarting the timer")
 	if e, ok := k.anyEvent(0); ok {
 		t.Errorf("one event too many: %+v", e)
@@ -390,8 +390,8 @@ func TestRegisterSnapshotsAreConsistent(t *testing.T) {
 	if testing.Short() {
 		rounds = 2_000
 	}
-	beat := func(round uint64) rules.Frame {
-		f := goodBeat()
+	heartbeat := func(round uint64) rules.Frame {
+		f := goodHeartbeat()
 		f.Round, f.Ask.Seq, f.Ask.Digest, f.Ask.Epoch = round, round, round, round
 		f.Ask.New = rules.Bitmap{round | 1<<ownSlot, round, round, round}
 		return f
@@ -402,7 +402,7 @@ func TestRegisterSnapshotsAreConsistent(t *testing.T) {
 	writers.Go(func() { // frames
 		entry, out := k.programs.XDPEntry, make([]byte, 4096)
 		for round := uint64(11); round < rounds; round += 2 {
-			if _, err := entry.Run(&ebpf.RunOptions{Data: packet(overEther, signedFrame(beat(round))), DataOut: out}); err != nil {
+			if _, err := entry.Run(&ebpf.RunOptions{Data: packet(overEther, signedFrame(heartbeat(round))), DataOut: out}); err != nil {
 				t.Error(err)
 				return
 			}
@@ -410,7 +410,7 @@ func TestRegisterSnapshotsAreConsistent(t *testing.T) {
 	})
 	writers.Go(func() { // operations; only this goroutine may use the harness
 		for round := uint64(12); round < rounds; round += 2 {
-			if why, _, _ := k.deliver(0, signedFrame(beat(round))); why == rules.ReasonBeatTaken {
+			if why, _, _ := k.deliver(0, signedFrame(heartbeat(round))); why == rules.ReasonHeartbeatTaken {
 				taken.Add(1)
 			}
 		}
@@ -421,10 +421,10 @@ func TestRegisterSnapshotsAreConsistent(t *testing.T) {
 		for ; !done.Load(); copies++ {
 			snapshot(&r, k.register(0))
 			a := &r.Accepted
-			whole := a.Seq == 0 || r.BeatRound == a.Seq && r.Epoch == a.Seq && a.Digest == a.Seq && a.New[3] == a.Seq &&
-				r.Echoed[0].Round == a.Seq
+			whole := a.Seq == 0 || r.HeartbeatRound == a.Seq && r.Epoch == a.Seq && a.Digest == a.Seq && a.New[3] == a.Seq &&
+				r.Replied[0].Round == a.Seq
 			if !whole {
-				t.Errorf("torn snapshot: round %d, epoch %d, accepted %+v", r.BeatRound, r.Epoch, *a)
+				t.Errorf("torn snapshot: round %d, epoch %d, accepted %+v", r.HeartbeatRound, r.Epoch, *a)
 				return
 			}
 		}
@@ -432,18 +432,18 @@ func TestRegisterSnapshotsAreConsistent(t *testing.T) {
 	writers.Wait()
 	done.Store(true)
 	reader.Wait()
-	n := k.counters()[rules.ReasonBeatTaken] + taken.Load()
+	n := k.counters()[rules.ReasonHeartbeatTaken] + taken.Load()
 	if n == 0 || copies == 0 {
 		t.Errorf("%d heartbeats were accepted and %d snapshots compared, want some of each", n, copies)
 	}
-	if r := k.register(0); r.Version%2 != 0 || r.BeatRound < rounds-2 {
-		t.Errorf("in the end: version %d, round %d", r.Version, r.BeatRound)
+	if r := k.register(0); r.Version%2 != 0 || r.HeartbeatRound < rounds-2 {
+		t.Errorf("in the end: version %d, round %d", r.Version, r.HeartbeatRound)
 	}
 }
 
 // relayed returns a request from the leader in slot 2 to slot to, through the member in slot via.
 func relayed(kind rules.Kind, round uint64, via, to uint16) rules.Frame {
-	f := goodBeat()
+	f := goodHeartbeat()
 	f.Kind, f.Round, f.Flags, f.Via, f.To = kind, round, rules.FlagRelay, via, to
 	return f
 }
@@ -462,11 +462,11 @@ func TestKernelRelay(t *testing.T) {
 			k.TB = t
 			k.joinGroup()
 			*k.relay(0, int(leaderSlot)) = rules.Relay{}
-			b := goodBeat()
+			b := goodHeartbeat()
 			b.Ask.New = rules.Of(1, 2, 3, 5, 200, 254)
 			b.Ask.Committed = b.Ask.Seq
 			k.run(entry.program, packet(overEther, signedFrame(b)))
-			ask := relayed(rules.KindBeat, 11, ownSlot, ether)
+			ask := relayed(rules.KindHeartbeat, 11, ownSlot, ether)
 			for _, c := range []struct {
 				name string
 				over carrier
@@ -477,18 +477,18 @@ func TestKernelRelay(t *testing.T) {
 				{"a duplicate heartbeat", overEther, ask, rules.ReasonReplayed},
 				{"its reply", overUDP6, answer(ask), rules.ReasonRelayed},
 				{"a duplicate reply", overUDP6, answer(ask), rules.ReasonReplayed},
-				{"to a second member", overUDP4, relayed(rules.KindBeat, 11, ownSlot, udp4), rules.ReasonRelayed},
-				{"to a third member", overUDP6, relayed(rules.KindBeat, 11, ownSlot, udp6), rules.ReasonRelayed},
-				{"to a member on another transport", overUDP4, relayed(rules.KindBeat, 12, ownSlot, ether), rules.ReasonNoWay},
-				{"to a member without an address", overEther, relayed(rules.KindBeat, 12, ownSlot, nowhere), rules.ReasonNoWay},
+				{"to a second member", overUDP4, relayed(rules.KindHeartbeat, 11, ownSlot, udp4), rules.ReasonRelayed},
+				{"to a third member", overUDP6, relayed(rules.KindHeartbeat, 11, ownSlot, udp6), rules.ReasonRelayed},
+				{"to a member on another transport", overUDP4, relayed(rules.KindHeartbeat, 12, ownSlot, ether), rules.ReasonNoWay},
+				{"to a member without an address", overEther, relayed(rules.KindHeartbeat, 12, ownSlot, nowhere), rules.ReasonNoWay},
 				{"from an old round", overEther, ask, rules.ReasonOldRound},
-				{"an unsolicited reply", overUDP6, answer(relayed(rules.KindBeat, 12, ownSlot, udp6)), rules.ReasonNotAsking},
+				{"an unsolicited reply", overUDP6, answer(relayed(rules.KindHeartbeat, 12, ownSlot, udp6)), rules.ReasonNotAsking},
 				{"a probe", overEther, relayed(rules.KindProbe, 13, ownSlot, ether), rules.ReasonRelayed},
 				{"a prepare", overEther, relayed(rules.KindPrepare, 14, ownSlot, ether), rules.ReasonBadKind},
-				{"to a non-member", overEther, relayed(rules.KindBeat, 14, ownSlot, 9), rules.ReasonBadSlot},
-				{"to all", overEther, relayed(rules.KindBeat, 14, ownSlot, rules.ToAll), rules.ReasonBadSlot},
-				{"back to its sender", overEther, relayed(rules.KindBeat, 14, ownSlot, leaderSlot), rules.ReasonBadSlot},
-				{"through another relay", overEther, relayed(rules.KindBeat, 14, 1, ether), rules.ReasonBadSlot},
+				{"to a non-member", overEther, relayed(rules.KindHeartbeat, 14, ownSlot, 9), rules.ReasonBadSlot},
+				{"to all", overEther, relayed(rules.KindHeartbeat, 14, ownSlot, rules.ToAll), rules.ReasonBadSlot},
+				{"back to its sender", overEther, relayed(rules.KindHeartbeat, 14, ownSlot, leaderSlot), rules.ReasonBadSlot},
+				{"through another relay", overEther, relayed(rules.KindHeartbeat, 14, 1, ether), rules.ReasonBadSlot},
 				{"to this node", overEther, relayed(rules.KindProbe, 14, 1, ownSlot), rules.ReasonProbeAnswered},
 			} {
 				in := signedFrame(c.f)
@@ -522,7 +522,7 @@ func TestKernelAnswersRetry(t *testing.T) {
 	k := openTestKernel(t)
 	k.joinGroup()
 	run := func(to uint16) rules.Frame {
-		f := goodBeat()
+		f := goodHeartbeat()
 		f.To = to
 		_, out := k.run(testEntries[0].program, packet(overEther, signedFrame(f)))
 		f, _ = wire.ParseFrame(out[14:], &testKeys)
@@ -533,7 +533,7 @@ func TestKernelAnswersRetry(t *testing.T) {
 	if again := run(ownSlot); again != first {
 		t.Errorf("answered %+v, then %+v", first, again)
 	}
-	if got := *k.register(0); got.Echoed != register.Echoed || got.LeaseUntil != register.LeaseUntil || got.BeatAt != register.BeatAt {
+	if got := *k.register(0); got.Replied != register.Replied || got.LeaseUntil != register.LeaseUntil || got.HeartbeatAt != register.HeartbeatAt {
 		t.Errorf("the register applied the heartbeat twice: %+v, then %+v", register, got)
 	}
 	if run(rules.ToAll); k.counters()[rules.ReasonOldRound] != 1 {

@@ -26,7 +26,7 @@ func TestPeerHeaders(t *testing.T) {
 			leader := pair[0]
 			prepared := leader.peerEntry(t, 1)
 			tap := startCapture(t)
-			b := beatRequest(leader, roster, 1)
+			b := heartbeatRequest(leader, roster, 1)
 			b.To = rules.Of(1)
 			if transport == plane.TransportEther {
 				b.Frame.To = 1
@@ -82,9 +82,9 @@ func TestPeerFollowsNeighborTable(t *testing.T) {
 	w, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
 	w.Enter(t, 0)
 	leader := pair[0]
-	mac := roster.Seats[1].Rails[0].MAC
-	roster.Seats[1].Rails[0].MAC = [6]byte{}
-	must.Do(t, leader.Name(0, &rules.Roster{Seats: roster.Seats[:1]}))
+	mac := roster.Entries[1].Rails[0].MAC
+	roster.Entries[1].Rails[0].MAC = [6]byte{}
+	must.Do(t, leader.Name(0, &rules.Roster{Entries: roster.Entries[:1]}))
 	if p := leader.peerEntry(t, 1); p != (peer{}) {
 		t.Errorf("an empty slot has header % x", p.header)
 	}
@@ -111,7 +111,7 @@ func TestPeerGateway(t *testing.T) {
 	must.Do(t, netlink.RouteAdd(&netlink.Route{
 		LinkIndex: leader.rails[0].Link.Index, Dst: &net.IPNet{IP: net.IP{10, 99, 0, 0}, Mask: net.CIDRMask(16, 32)}, Gw: w.Addrs[1].AsSlice(),
 	}))
-	leader.awaitNextHop(t, 200, roster.Seats[1].Rails[0].MAC)
+	leader.awaitNextHop(t, 200, roster.Entries[1].Rails[0].MAC)
 	if p := leader.peerEntry(t, 200); [4]byte(p.header[30:34]) != far.Addr().As4() {
 		t.Errorf("the datagram is for % x", p.header[30:34])
 	}
@@ -194,18 +194,18 @@ func TestKernelRoutesAroundStaleHeader(t *testing.T) {
 				entry := leader.peerEntry(t, 1)
 				copy(entry.header[:], mac[:])
 				must.Do(t, leader.maps.Peer.Put(uint32(rules.RailsMax), plane.BytesOf(&entry)))
-				c := beatCommand(roster, both)
-				c.Now, c.Beats.Committed, c.Beats.IntervalUS = 0, 1, uint32(clockInterval/time.Microsecond)
+				c := heartbeatOperation(roster, both)
+				c.Now, c.Heartbeats.Committed, c.Heartbeats.IntervalUS = 0, 1, uint32(clockInterval/time.Microsecond)
 				leader.Stamp(0)
 				must.Do(t, leader.Apply(c))
 				for end := plane.Now().Add(planetest.Patience); ; {
 					_, tally := leader.state(both)
-					if tally.QuorumAt >= 20 && tally.Fallen.Empty() {
+					if tally.QuorumAt >= 20 && tally.Failed.Empty() {
 						break
 					}
-					if plane.Now() > end || tally.Beating == 0 {
+					if plane.Now() > end || tally.Heartbeating == 0 {
 						t.Fatalf("quorum at round %d, failed members %v; %+v; member %v",
-							tally.QuorumAt, tally.Fallen, *leader.clock.pace, planetest.Counted(pair[1]))
+							tally.QuorumAt, tally.Failed, *leader.clock.pace, planetest.Counted(pair[1]))
 					}
 					time.Sleep(clockInterval)
 				}

@@ -14,7 +14,7 @@ import (
 func TestPingChangesNothing(t *testing.T) {
 	k := openTestKernel(t)
 	ping := rules.NewPing(packetCluster, 1, 7, 9)
-	ping.Ask = goodBeat().Ask // must not come back
+	ping.Ask = goodHeartbeat().Ask // must not come back
 	reply := ping
 	reply.AnswerPing(rules.HealthKernel)
 	forged := signedFrame(ping)
@@ -65,7 +65,7 @@ func TestOnlyPingsMayBePadded(t *testing.T) {
 				if verdict, _ := k.run(entry.program, packet(by, padded(byKernel))); verdict != entry.pass {
 					t.Errorf("%s, %s: a reply of %d bytes gets verdict %d", entry.name, by, length, verdict)
 				}
-				if verdict, _ := k.run(entry.program, packet(by, padded(goodBeat()))); verdict != entry.drop {
+				if verdict, _ := k.run(entry.program, packet(by, padded(goodHeartbeat()))); verdict != entry.drop {
 					t.Errorf("%s, %s: a heartbeat of %d bytes gets verdict %d", entry.name, by, length, verdict)
 				}
 			}
@@ -73,7 +73,7 @@ func TestOnlyPingsMayBePadded(t *testing.T) {
 		if _, _, out := socket.Serve(1, 0, rules.NewKernel(1), &testKeys, padded(ping), nil); !bytes.Equal(out, padded(byDaemon)) {
 			t.Errorf("socket: a ping of %d bytes gets the reply % x", length, out)
 		}
-		if _, o, _ := socket.Serve(1, 0, rules.NewKernel(1), &testKeys, padded(goodBeat()), nil); o.Reason != rules.ReasonBadLength {
+		if _, o, _ := socket.Serve(1, 0, rules.NewKernel(1), &testKeys, padded(goodHeartbeat()), nil); o.Reason != rules.ReasonBadLength {
 			t.Errorf("socket: a heartbeat of %d bytes is counted as %v", length, o.Reason)
 		}
 	}

@@ -58,28 +58,28 @@ type Plane struct {
 	worker    *plane.Worker // makes all requests about devices once the data plane is open (upkeep.go)
 	lock      *os.File
 	objects
-	openSpec    *ebpf.CollectionSpec // the embedded programs, cached only during Open
-	hooks       []*hook              // the hooks whose programs are loaded
-	registers   registers            // the map rc_group and its layout
-	record      *ebpf.Map            // the attach record (record.go)
-	pages       *pages
-	events      *ring
-	poller      *plane.Poller
-	ops         opRunner
-	tickLoad    *tickLoad // the background load of rc_tick; nil if there is none or its program is in use
-	view        *plane.Page
-	stamper     *stamper
-	pending     plane.Wakes         // wakes from this node's own requests, for the next Wait
-	sendErrs    [rules.Levels]error // the send error of each level's last heartbeat
-	scratch     [wire.FrameLen]byte
-	watcher     *plane.Watcher
-	recheckAt   rules.Time                  // when to check a faulty rail again, or 0
-	clock       *clock                      // nil if the thread sends the heartbeats
-	threadBeats [rules.Levels]atomic.Uint64 // the number of heartbeats that the thread sent
-	beatCPU     plane.Processor             // the CPU on which the thread sent the last one
-	clockMoves  int                         // the number of consecutive attempts to move the clock to Options.CPUs
-	isAligning  bool                        // true while a shift of the clock is scheduled (align.go)
-	closed      bool
+	openSpec         *ebpf.CollectionSpec // the embedded programs, cached only during Open
+	hooks            []*hook              // the hooks whose programs are loaded
+	registers        registers            // the map rc_group and its layout
+	record           *ebpf.Map            // the attach record (record.go)
+	pages            *pages
+	events           *ring
+	poller           *plane.Poller
+	ops              opRunner
+	tickLoad         *tickLoad // the background load of rc_tick; nil if there is none or its program is in use
+	view             *plane.Page
+	stamper          *stamper
+	pending          plane.Wakes         // wakes from this node's own requests, for the next Wait
+	sendErrs         [rules.Levels]error // the send error of each level's last heartbeat
+	scratch          [wire.FrameLen]byte
+	watcher          *plane.Watcher
+	recheckAt        rules.Time                  // when to check a faulty rail again, or 0
+	clock            *clock                      // nil if the thread sends the heartbeats
+	threadHeartbeats [rules.Levels]atomic.Uint64 // the number of heartbeats that the thread sent
+	heartbeatCPU     plane.Processor             // the CPU on which the thread sent the last one
+	clockMoves       int                         // the number of consecutive attempts to move the clock to Options.CPUs
+	isAligning       bool                        // true while a shift of the clock is scheduled (align.go)
+	closed           bool
 
 	clockRemoved bool // true once removeUnusedClock has succeeded
 
@@ -227,7 +227,7 @@ func (k *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 			return plane.Wakes{}, fmt.Errorf("wait for events: %w", err)
 		}
 		k.followNotifications()
-		k.sendDueBeats(k.Now())
+		k.sendDueHeartbeats(k.Now())
 		checkAt = k.watchSilence()
 		interrupted = k.serveDatagrams() || interrupted
 		// The ring may be readable while its event is still being written, in which case the loop continues.
@@ -269,22 +269,22 @@ func (k *Plane) overdue() (wakes plane.Wakes) {
 func (k *Plane) Interrupt() { k.poller.Interrupt() }
 
 // Apply implements Plane.
-func (k *Plane) Apply(c rules.Command) error {
+func (k *Plane) Apply(c rules.Operation) error {
 	p := c.Place()
-	if c.Kind == rules.CommandBeat || c.Preparing != 0 {
+	if c.Kind == rules.OperationHeartbeat || c.Preparing != 0 {
 		if err := k.awaitTick(); err != nil {
 			return err
 		}
 	}
-	if c.Kind == rules.CommandVacate {
+	if c.Kind == rules.OperationVacate {
 		c.Incarnation = plane.NewIncarnation()
 	}
-	if c.Kind == rules.CommandVacate && p == 0 {
+	if c.Kind == rules.OperationVacate && p == 0 {
 		if err := k.LeaveMulticast(); err != nil {
 			return fmt.Errorf("leave group: %w", err)
 		}
 	}
-	if c.Kind == rules.CommandJoin && p == 0 {
+	if c.Kind == rules.OperationJoin && p == 0 {
 		if err := k.JoinMulticast(c.Group); err != nil {
 			return err
 		}
@@ -293,12 +293,12 @@ func (k *Plane) Apply(c rules.Command) error {
 		return err
 	}
 	switch {
-	case c.Kind == rules.CommandJoin:
+	case c.Kind == rules.OperationJoin:
 		k.timerPending[p] = true
 		k.startPendingTimers()
-	case c.Kind == rules.CommandBeat:
+	case c.Kind == rules.OperationHeartbeat:
 		if c.Now != 0 {
-			k.beatNow(p)
+			k.heartbeatNow(p)
 		}
 		k.startClockUpkeep()
 	}
@@ -372,7 +372,7 @@ func (k *Plane) Name(level uint8, r *rules.Roster) error {
 // Stamp implements Plane.
 func (k *Plane) Stamp(health uint16) {
 	// The program runs unless the data plane is closed.
-	runOnce(k.stamper.program, k.stamper.packet[:], &skb{mark: rules.DaemonHealth(health, k.opt.Nap)})
+	runOnce(k.stamper.program, k.stamper.packet[:], &skb{mark: rules.DaemonHealth(health, k.opt.MaxSleep)})
 	k.startPendingTimers()
 	k.startUpkeep("upkeep", k.upkeep)
 }
@@ -439,7 +439,7 @@ func (k *Plane) checkKeys(keys *wire.Keys) error {
 // advertiseKeys records the key IDs in every register, whose replies advertise them.
 func (k *Plane) advertiseKeys(keys *wire.Keys) error {
 	for p := range rules.Place(rules.Places) {
-		if err := k.ops.apply(keys.Command(p)); err != nil {
+		if err := k.ops.apply(keys.Operation(p)); err != nil {
 			return err
 		}
 	}

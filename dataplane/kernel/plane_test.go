@@ -42,7 +42,7 @@ func TestKernelRound(t *testing.T) {
 				if got := leader.Describe().Attach; got != attach {
 					t.Fatalf("attached %s, want %s", got, attach)
 				}
-				leader.beat(t, roster)
+				leader.heartbeat(t, roster)
 				leader.waitFor(t, rules.WakeQuorum)
 				r, tally := leader.state(both)
 				if tally.Votes != both || tally.Quorate != 1 || tally.Round != 1 {
@@ -58,10 +58,10 @@ func TestKernelRound(t *testing.T) {
 					}
 				}
 				r, _ = member.state(both)
-				if r.Promised != rules.NewBallot(0, 1, 0) || r.Accepted.Seq != 1 || r.BeatRound != 1 {
+				if r.Promised != rules.NewBallot(0, 1, 0) || r.Accepted.Seq != 1 || r.HeartbeatRound != 1 {
 					t.Errorf("member's register: %+v", r)
 				}
-				if n := member.Stats()[rules.ReasonBeatTaken]; n != 1 {
+				if n := member.Stats()[rules.ReasonHeartbeatTaken]; n != 1 {
 					t.Errorf("the member accepted %d heartbeats, want 1: %v", n, planetest.Counted(member))
 				}
 			})
@@ -79,7 +79,7 @@ func TestKernelAdopt(t *testing.T) {
 		t.Error("a new data plane reports Adopted")
 	}
 	must.Do(t, member.Close())
-	leader.beat(t, roster)
+	leader.heartbeat(t, roster)
 	leader.waitFor(t, rules.WakeQuorum) // The member's kernel voted without a daemon.
 	before, _ := leader.state(both)
 
@@ -89,14 +89,14 @@ func TestKernelAdopt(t *testing.T) {
 	if !again.Describe().Adopted {
 		t.Error("pinned state was not adopted")
 	}
-	if r.Incarnation != roster.Seats[1].Incarnation || r.Promised != before.Promised || r.Accepted != before.Accepted {
+	if r.Incarnation != roster.Entries[1].Incarnation || r.Promised != before.Promised || r.Accepted != before.Accepted {
 		t.Errorf("adopted register: %+v", r)
 	}
 	if got := again.Describe(); got.Attach != plane.AttachTC || len(got.Refused) != 0 || got.Pacing.Refused != plane.ByConfiguration {
 		t.Errorf("description after adoption: %+v", got)
 	}
 	w.Enter(t, 0)
-	leader.beat(t, roster)
+	leader.heartbeat(t, roster)
 	again.waitFor(t, rules.WakeSilent) // The leader stops, and the adopted timer reports it.
 }
 
@@ -104,9 +104,9 @@ func TestKernelAdopt(t *testing.T) {
 func TestKernelVacate(t *testing.T) {
 	_, pair, roster := newPair(t, func(_ int, o *plane.Options) { o.Attach = plane.AttachTC })
 	s := pair[1]
-	must.Do(t, s.Apply(rules.Command{Kind: rules.CommandVacate}))
+	must.Do(t, s.Apply(rules.Operation{Kind: rules.OperationVacate}))
 	r, _ := s.state(both)
-	if r.State != rules.RegisterVacant || r.Incarnation == 0 || r.Incarnation == roster.Seats[1].Incarnation {
+	if r.State != rules.RegisterVacant || r.Incarnation == 0 || r.Incarnation == roster.Entries[1].Incarnation {
 		t.Errorf("vacated register: %+v", r)
 	}
 }
@@ -222,11 +222,11 @@ func TestKernelOverflow(t *testing.T) {
 	w.Enter(t, 0)
 	leader, member := pair[0], pair[1]
 	// Drop the roster, so that every heartbeat causes an event.
-	if err := member.Apply(rules.Command{Kind: rules.CommandHold}); err != nil {
+	if err := member.Apply(rules.Operation{Kind: rules.OperationHold}); err != nil {
 		t.Fatal(err)
 	}
 	for round := uint64(1); round <= 3000; round++ {
-		b := beatRequest(leader, roster, round)
+		b := heartbeatRequest(leader, roster, round)
 		b.To = rules.Of(1)
 		b.Frame.Ask.IntervalUS = 100_000_000 // so long that the leader never counts as silent
 		must.Do(t, leader.Send([]rules.Outgoing{b}))
@@ -241,8 +241,8 @@ func TestKernelOverflow(t *testing.T) {
 	if wake, err = member.Wait(member.Now()); wake.Any() || err != nil {
 		t.Errorf("wake %#x after all events were consumed; %v", wake, err)
 	}
-	if wake, _ := member.state(rules.Bitmap{}); wake.BeatRound != 3000 {
-		t.Errorf("last round %d", wake.BeatRound)
+	if wake, _ := member.state(rules.Bitmap{}); wake.HeartbeatRound != 3000 {
+		t.Errorf("last round %d", wake.HeartbeatRound)
 	}
 }
 
@@ -272,7 +272,7 @@ func TestKernelPages(t *testing.T) {
 		{p.View, len(p.ViewPage), func(b []byte) bool { return strings.HasPrefix(string(b), "view") }},
 		{p.Register, p.RegisterSize, func(b []byte) bool {
 			r := (*rules.Register)(unsafe.Pointer(&b[0]))
-			return r.Incarnation != 0 && r.Health == 7 && r.AgentAt != 0 && r.State == rules.RegisterVacant
+			return r.Incarnation != 0 && r.Health == 7 && r.DaemonAt != 0 && r.State == rules.RegisterVacant
 		}},
 	} {
 		if _, err := unix.Mmap(c.fd, 0, c.size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err == nil {
@@ -295,10 +295,10 @@ func TestKernelName(t *testing.T) {
 	s.Show(&states)
 	_, tally := s.state(both)
 	m := &tally.Members[1]
-	if m.Expected != roster.Seats[1].Incarnation || strings.TrimRight(string(m.Name[:]), "\x00") != "cn002" || m.State != 3 {
+	if m.Expected != roster.Entries[1].Incarnation || strings.TrimRight(string(m.Name[:]), "\x00") != "cn002" || m.State != 3 {
 		t.Errorf("named member: %+v", m)
 	}
-	must.Do(t, s.Name(0, &rules.Roster{Seats: roster.Seats[:1]}))
+	must.Do(t, s.Name(0, &rules.Roster{Entries: roster.Entries[:1]}))
 	_, tally = s.state(both)
 	if m := &tally.Members[1]; m.Expected != 0 || m.Name != [64]byte{} {
 		t.Errorf("member that was removed from the roster: %+v", m)
@@ -312,7 +312,7 @@ func TestKernelContinuesPastUnreachableSlot(t *testing.T) {
 	w.Enter(t, 0)
 	leader := pair[0]
 	leader.Stamp(0)
-	if err := leader.Apply(beatCommand(roster, rules.Of(0, 1, 9))); err != nil { // Slot 9 is not in the roster.
+	if err := leader.Apply(heartbeatOperation(roster, rules.Of(0, 1, 9))); err != nil { // Slot 9 is not in the roster.
 		t.Fatal(err)
 	}
 	if err := leader.Trouble(); err == nil || !strings.Contains(err.Error(), "slot 9") {
@@ -386,7 +386,7 @@ func BenchmarkKernelDeliver(b *testing.B) {
 	planetest.NewWire(b)
 	k := openKernel(b, planetest.Options(planetest.PinDir(b)))
 	f := rules.Frame{Kind: rules.KindProbe, Cluster: k.opt.ClusterID, Instance: 1, To: rules.ToAll}
-	must.Do(b, k.Apply(rules.Command{Kind: rules.CommandJoin, Cluster: k.opt.ClusterID, Instance: 1}))
+	must.Do(b, k.Apply(rules.Operation{Kind: rules.OperationJoin, Cluster: k.opt.ClusterID, Instance: 1}))
 	must.Do(b, k.awaitTick())
 	b.ReportAllocs()
 	for b.Loop() {
@@ -441,7 +441,7 @@ func TestKernelAdoptsAllPlaces(t *testing.T) {
 	opt := planetest.Options(planetest.PinDir(t))
 	opt.Attach = plane.AttachTC
 	first := openKernel(t, opt)
-	must.Do(t, first.Apply(rules.Command{Kind: rules.CommandJoin, Level: 1, Seat: 1, Cluster: first.opt.ClusterID, Instance: 1, Slot: 250}))
+	must.Do(t, first.Apply(rules.Operation{Kind: rules.OperationJoin, Level: 1, Seat: 1, Cluster: first.opt.ClusterID, Instance: 1, Slot: 250}))
 	var want [rules.Places]rules.Register
 	for p := range want {
 		first.Snapshot(rules.Place(p), &want[p], nil, rules.Bitmap{})
@@ -463,8 +463,8 @@ func TestKernelAdoptsAllPlaces(t *testing.T) {
 	for p := range want {
 		var got rules.Register
 		second.Snapshot(rules.Place(p), &got, nil, rules.Bitmap{})
-		if got.AgentAt == 0 || got.Health != 7 {
-			t.Errorf("place %d is not stamped: %d, health %d", p, got.AgentAt, got.Health)
+		if got.DaemonAt == 0 || got.Health != 7 {
+			t.Errorf("place %d is not stamped: %d, health %d", p, got.DaemonAt, got.Health)
 		}
 	}
 }
@@ -483,7 +483,7 @@ func TestRepliesReportDaemonExit(t *testing.T) {
 				w.Enter(t, 0)
 				for end := plane.Now().Add(10 * time.Second); plane.Now().Before(end); {
 					round++
-					leader.beat(t, roster)
+					leader.heartbeat(t, roster)
 					_, tally := leader.state(both)
 					if m := &tally.Members[1]; m.Round == round && (m.Health&rules.HealthOrphaned != 0) == orphaned {
 						return

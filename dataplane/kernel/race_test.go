@@ -20,11 +20,11 @@ import (
 // These tests are about CPUs that run the programs at the same time. The frames reach the programs through
 // BPF_PROG_TEST_RUN, so nothing is attached and nothing is sent.
 
-func leaderCommand(members rules.Bitmap, seq uint64) rules.Command {
-	return rules.Command{
-		Kind: rules.CommandBeat, Ballot: rules.NewBallot(1, 2, ownSlot), Seq: seq, New: members, Old: members,
+func leaderOperation(members rules.Bitmap, seq uint64) rules.Operation {
+	return rules.Operation{
+		Kind: rules.OperationHeartbeat, Ballot: rules.NewBallot(1, 2, ownSlot), Seq: seq, New: members, Old: members,
 		WindowNS: uint64(10 * time.Millisecond),
-		Beats: rules.Beats{
+		Heartbeats: rules.Heartbeats{
 			Committed: 4, Digest: 0xd4, Roster: 0x4057, IntervalUS: 10_000, Rounds: 5, LeaseUS: 35_000,
 			GraceNS: 1 << 62, StaleMS: 1 << 31, Patience: rules.RoundsMax,
 		},
@@ -32,7 +32,7 @@ func leaderCommand(members rules.Bitmap, seq uint64) rules.Command {
 }
 
 func memberReply(from uint16, round uint64, sent rules.Time) []byte {
-	f := goodEcho()
+	f := goodReply()
 	f.From, f.Round, f.Sent = from, round, sent
 	f.Ballot = rules.NewBallot(1, 2, ownSlot)
 	f.Reply.Promised, f.Reply.Accepted.Ballot = f.Ballot, f.Ballot
@@ -52,19 +52,19 @@ func (k *testKernel) joinFullGroup() (all rules.Bitmap) {
 
 // TestReplyCountedAfterSnapshotStopsRemoval plays one interleaving of two CPUs with the test clock. The programs read
 // the clock before they take the lock, so a reply can carry a time before the daemon's step and still be missing from
-// that step's copy of the tally. The daemon passes the time of its step as Command.Since.
+// that step's copy of the tally. The daemon passes the time of its step as Operation.Since.
 func TestReplyCountedAfterSnapshotStopsRemoval(t *testing.T) {
 	const interval, silent, healthy = 10 * time.Millisecond, 1, 2
 	k := openTestKernel(t)
 	k.joinGroup()
 	k.member(0, silent).Expected, k.member(0, healthy).Expected, k.member(0, int(ownSlot)).Expected = 0x12, 0x12, 0xabc
-	c := leaderCommand(rules.Of(silent, healthy, ownSlot), 4)
-	k.command(0, &c)
+	c := leaderOperation(rules.Of(silent, healthy, ownSlot), 4)
+	k.operation(0, &c)
 	now := packetTime
 	for round := uint64(1); round <= 6; round++ {
 		now = now.Add(interval)
 		k.setTime(now)
-		k.beat(0)
+		k.heartbeat(0)
 		k.run("rc_xdp_door", memberReply(healthy, round, now))
 		if round == 1 {
 			k.run("rc_xdp_door", memberReply(silent, round, now))
@@ -81,14 +81,14 @@ func TestReplyCountedAfterSnapshotStopsRemoval(t *testing.T) {
 	k.setTime(step.Add(-time.Microsecond))
 	k.run("rc_xdp_door", memberReply(silent, 6, now))
 
-	// The next regular heartbeat leaves before the daemon's command arrives.
+	// The next regular heartbeat leaves before the daemon's operation arrives.
 	k.setTime(now.Add(interval))
-	_, signed := k.beat(0)
-	beat, _ := wire.ParseFrame(signed, &testKeys)
-	c = leaderCommand(rules.Of(healthy, ownSlot), 5)
+	_, signed := k.heartbeat(0)
+	heartbeat, _ := wire.ParseFrame(signed, &testKeys)
+	c = leaderOperation(rules.Of(healthy, ownSlot), 5)
 	c.Silent, c.Since = rules.Of(silent), step
-	k.command(0, &c)
-	if beat.Ask.Heard1.Has(silent) && k.tally(0).Seq == 5 {
+	k.operation(0, &c)
+	if heartbeat.Ask.Heard1.Has(silent) && k.tally(0).Seq == 5 {
 		t.Error("the tally accepted the removal of a member whose lease its last heartbeat extended")
 	}
 }
@@ -99,7 +99,7 @@ func TestTallyUnderParallelReplies(t *testing.T) {
 	const rounds, threads = 40, 4
 	k := openTestKernelWithClock(t, false)
 	all := k.joinFullGroup()
-	c := leaderCommand(all, 4)
+	c := leaderOperation(all, 4)
 	c.Now = 1
 
 	var done atomic.Bool
@@ -116,7 +116,7 @@ func TestTallyUnderParallelReplies(t *testing.T) {
 				if after.Votes.Has(uint16(s)) != (h.Round > 0) || h.Round > after.Round || h.Round > 0 && h.Answered&1 == 0 {
 					torn++
 				}
-				if h.Round != before.Heard[s].Round && h.EchoAt.Before(since) {
+				if h.Round != before.Heard[s].Round && h.ReplyAt.Before(since) {
 					late++
 				}
 			}
@@ -124,9 +124,9 @@ func TestTallyUnderParallelReplies(t *testing.T) {
 		}
 	})
 	for round := uint64(1); round <= rounds; round++ {
-		k.command(0, &c)
-		k.register(0).AgentAt = plane.Now()
-		k.beat(0)
+		k.operation(0, &c)
+		k.register(0).DaemonAt = plane.Now()
+		k.heartbeat(0)
 		var senders sync.WaitGroup
 		for thread := range uint16(threads) {
 			senders.Go(func() {
@@ -143,9 +143,9 @@ func TestTallyUnderParallelReplies(t *testing.T) {
 	reader.Wait()
 	n := k.counters()
 	t.Logf("%d replies counted, %d duplicates, %d copies; %d replies were missing from a copy that began after their time",
-		n[rules.ReasonEchoTaken], n[rules.ReasonReplayed], copies, late)
+		n[rules.ReasonReplyTaken], n[rules.ReasonReplayed], copies, late)
 	want := uint64(rounds * (rules.Slots - 1))
-	if n[rules.ReasonEchoTaken] != want || n[rules.ReasonReplayed] != want || torn > 0 || k.tally(0).Votes != all {
+	if n[rules.ReasonReplyTaken] != want || n[rules.ReasonReplayed] != want || torn > 0 || k.tally(0).Votes != all {
 		t.Errorf("want %d replies and as many duplicates; %d torn entries", want, torn)
 	}
 }
@@ -157,20 +157,20 @@ func TestOvertakenReplyShortensNoLease(t *testing.T) {
 	k := openTestKernel(t)
 	k.joinGroup()
 	k.member(0, member).Expected, k.member(0, int(ownSlot)).Expected = 0x12, 0xabc
-	c := leaderCommand(rules.Of(member, ownSlot), 4)
-	k.command(0, &c)
+	c := leaderOperation(rules.Of(member, ownSlot), 4)
+	k.operation(0, &c)
 	first, second := packetTime, packetTime.Add(interval)
-	k.beat(0)
+	k.heartbeat(0)
 	k.setTime(second)
-	k.beat(0)
+	k.heartbeat(0)
 	k.run("rc_xdp_door", memberReply(member, 2, second))
 	k.readClockAt(first)
 	k.run("rc_xdp_door", memberReply(member, 1, first))
 
-	lease := time.Duration(c.Beats.LeaseUS) * time.Microsecond
-	c = leaderCommand(rules.Of(ownSlot), 5)
+	lease := time.Duration(c.Heartbeats.LeaseUS) * time.Microsecond
+	c = leaderOperation(rules.Of(ownSlot), 5)
 	c.Silent, c.Since = rules.Of(member), second.Add(lease-time.Microsecond)
-	k.command(0, &c)
+	k.operation(0, &c)
 	if k.tally(0).Seq == 5 {
 		t.Error("the tally accepted the removal of a member whose lease is still running")
 	}
@@ -186,18 +186,18 @@ func TestOvertakenTickExtendsNoUpperLease(t *testing.T) {
 	replied, until := packetTime.Add(5*time.Millisecond), packetTime.Add(time.Second)
 	above := k.register(2)
 	above.State, above.LeaseUntil, above.UpperUntil = rules.RegisterMember, until, until
-	c := leaderCommand(rules.Of(member, ownSlot), 4)
-	c.Now, c.Beats.Upper = 1, 1
-	k.command(0, &c)
-	k.beat(0)
-	k.command(0, &c)
+	c := leaderOperation(rules.Of(member, ownSlot), 4)
+	c.Now, c.Heartbeats.Upper = 1, 1
+	k.operation(0, &c)
+	k.heartbeat(0)
+	k.operation(0, &c)
 	k.setTime(replied)
 	k.run("rc_xdp_door", memberReply(member, 1, packetTime))
 	k.readClockAt(packetTime)
-	_, signed := k.beat(0)
-	beat, _ := wire.ParseFrame(signed, &testKeys)
-	if got := replied.Add(time.Duration(beat.Ask.UpperUS) * time.Microsecond); !beat.Ask.Heard1.Has(member) || got != until {
-		t.Errorf("the heartbeat gives %v an upper lease until %d, want slot %d and %d", beat.Ask.Heard1, got, member, until)
+	_, signed := k.heartbeat(0)
+	heartbeat, _ := wire.ParseFrame(signed, &testKeys)
+	if got := replied.Add(time.Duration(heartbeat.Ask.UpperUS) * time.Microsecond); !heartbeat.Ask.Heard1.Has(member) || got != until {
+		t.Errorf("the heartbeat gives %v an upper lease until %d, want slot %d and %d", heartbeat.Ask.Heard1, got, member, until)
 	}
 }
 
@@ -215,7 +215,7 @@ func stress(functions ...func()) {
 	all.Wait()
 }
 
-// TestLeaderUnderStress runs commands, ticks, and replies through both hooks in parallel, with the real clock. Every
+// TestLeaderUnderStress runs operations, ticks, and replies through both hooks in parallel, with the real clock. Every
 // copy of the tally must be consistent, time must never go backward, and every heartbeat must be counted. The
 // group is full, so that one CPU is still busy with the recipients of a heartbeat when another starts on the next.
 func TestLeaderUnderStress(t *testing.T) {
@@ -223,9 +223,9 @@ func TestLeaderUnderStress(t *testing.T) {
 	k := openTestKernelWithClock(t, false)
 	k.put("rc_host", 1, make([]byte, len(plane.BytesOf(&hosts[1])))) // There is one rail, without multicast.
 	k.put(mapPeer, int(ownSlot)*rules.RailsMax, peer{})
-	c := leaderCommand(k.joinFullGroup(), 4)
-	c.Now, c.Beats.IntervalUS = 1, 10_000_000 // No round ends, so the leader keeps its quorum.
-	command := slices.Concat(plane.BytesOf(&opHeader{op: opCommand}), plane.BytesOf(&c))
+	c := leaderOperation(k.joinFullGroup(), 4)
+	c.Now, c.Heartbeats.IntervalUS = 1, 10_000_000 // No round ends, so the leader keeps its quorum.
+	command := slices.Concat(plane.BytesOf(&opHeader{op: opApply}), plane.BytesOf(&c))
 	frame := make([]byte, wire.FrameLen) // No peer has a header of length 0, so no frame is sent.
 	run := func(program string, packet []byte, context *skb) {
 		if _, err := runOnce(k.coll.Programs[program], packet, context); err != nil && !errors.Is(err, unix.EINTR) {
@@ -243,11 +243,11 @@ func TestLeaderUnderStress(t *testing.T) {
 			}
 			snapshot(&after, k.tally(0))
 			h, own := &after.Heard[member], &after.Heard[ownSlot]
-			if own.Round != after.Round || h.Round > after.Round || own.EchoAt != after.SentAt[after.Round%64] {
+			if own.Round != after.Round || h.Round > after.Round || own.ReplyAt != after.SentAt[after.Round%64] {
 				torn.Add(1)
 			}
 			times := slices.Concat(after.SentAt[after.Round%64+1:], after.SentAt[:after.Round%64+1])
-			if !slices.IsSorted(times) || h.EchoAt < before.Heard[member].EchoAt {
+			if !slices.IsSorted(times) || h.ReplyAt < before.Heard[member].ReplyAt {
 				backward.Add(1)
 			}
 			before = after
@@ -257,10 +257,10 @@ func TestLeaderUnderStress(t *testing.T) {
 
 	var p pace
 	must.Do(t, k.maps.Pace.Lookup(uint32(0), &p))
-	rounds, replies := k.tally(0).Round, k.counters()[rules.ReasonEchoTaken]
+	rounds, replies := k.tally(0).Round, k.counters()[rules.ReasonReplyTaken]
 	t.Logf("%d rounds, %d replies", rounds, replies)
-	if torn.Load() > 0 || backward.Load() > 0 || p.Beats[0] != rounds || replies == 0 {
-		t.Errorf("%d copies were torn, time went backward in %d, and %d heartbeats were counted", torn.Load(), backward.Load(), p.Beats[0])
+	if torn.Load() > 0 || backward.Load() > 0 || p.Heartbeats[0] != rounds || replies == 0 {
+		t.Errorf("%d copies were torn, time went backward in %d, and %d heartbeats were counted", torn.Load(), backward.Load(), p.Heartbeats[0])
 	}
 	if want := rounds * (rules.Slots - 1); p.Unsent != want {
 		t.Errorf("%d unsent frames were counted, want %d", p.Unsent, want)

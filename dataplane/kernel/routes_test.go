@@ -69,8 +69,8 @@ func newRoutedGroup(t *testing.T) *routedGroup {
 			}
 			k.Stamp(0)
 		}
-		c := beatCommand(&g.Roster, g.Everybody())
-		c.Now, c.Beats.Committed, c.Beats.IntervalUS, c.Beats.Rounds = 0, 1, 20_000, 50
+		c := heartbeatOperation(&g.Roster, g.Everybody())
+		c.Now, c.Heartbeats.Committed, c.Heartbeats.IntervalUS, c.Heartbeats.Rounds = 0, 1, 20_000, 50
 		return errors.Join(err, k.Apply(c))
 	})
 	return &routedGroup{g, leader, router}
@@ -89,7 +89,7 @@ func (p *routedGroup) awaitAnswers(t *testing.T, when string) {
 		if tally.QuorumAt > first.Round+10 {
 			return
 		}
-		if tally.Beating == 0 || time.Now().After(end) {
+		if tally.Heartbeating == 0 || time.Now().After(end) {
 			t.Fatalf("%s, in round %d: the last quorum was in round %d of %d", when, first.Round, tally.QuorumAt, tally.Round)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 // kernel has no BPF timers, the thread in Wait checks the registers at the same times. Only the daemon acts on a
 // silence, so failures are detected equally fast. The price is that the daemon wakes up every ceil(k/2) intervals.
 
-// firstBeatPoll is how often watchSilence checks a register whose first heartbeat has yet to supply the interval.
-const firstBeatPoll = 10 * time.Millisecond
+// firstHeartbeatPoll is how often watchSilence checks a register whose first heartbeat has yet to supply the interval.
+const firstHeartbeatPoll = 10 * time.Millisecond
 
 // startPendingTimers tries to start the silence timers that are not running yet.
 func (k *Plane) startPendingTimers() {
@@ -39,15 +39,15 @@ func (k *Plane) watchSilence() rules.Time {
 	for p := range k.silenceReported {
 		var r rules.Register
 		snapshot(&r, &k.pages.registers[p])
-		switch silentAt := r.BeatAt.Add(r.SilentAfter()); {
+		switch silentAt := r.HeartbeatAt.Add(r.SilentAfter()); {
 		case !r.Serves():
-		case r.BeatAt == 0 || r.SilentAfter() == 0:
-			next = min(next, now.Add(firstBeatPoll))
+		case r.HeartbeatAt == 0 || r.SilentAfter() == 0:
+			next = min(next, now.Add(firstHeartbeatPoll))
 		case now < silentAt:
 			next = min(next, silentAt)
 		default:
-			if k.silenceReported[p] != r.BeatAt {
-				k.silenceReported[p] = r.BeatAt
+			if k.silenceReported[p] != r.HeartbeatAt {
+				k.silenceReported[p] = r.HeartbeatAt
 				k.pending[p] |= rules.WakeSilent
 			}
 			next = min(next, now.Add(r.SilentAfter())) // Heartbeats may resume and stop again without a wake.

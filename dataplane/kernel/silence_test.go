@@ -26,15 +26,15 @@ func TestSilenceIsReportedWithoutTimers(t *testing.T) {
 	}
 	must.Do(t, leader.awaitTick())
 	for round := uint64(1); round <= 3; round++ {
-		request := beatRequest(leader, roster, round)
+		request := heartbeatRequest(leader, roster, round)
 		sent := make(chan error)
 		go func() { sent <- leader.Send([]rules.Outgoing{request}) }()
 		follower.waitFor(t, rules.WakeSilent)
 		now := follower.Now()
 		must.Do(t, <-sent)
 		r, _ := follower.state(rules.Bitmap{})
-		if silent := now.Since(r.BeatAt); r.BeatRound != round || silent < r.SilentAfter() {
-			t.Fatalf("round %d: a silence was reported %v after round %d, want at least %v", round, silent, r.BeatRound, r.SilentAfter())
+		if silent := now.Since(r.HeartbeatAt); r.HeartbeatRound != round || silent < r.SilentAfter() {
+			t.Fatalf("round %d: a silence was reported %v after round %d, want at least %v", round, silent, r.HeartbeatRound, r.SilentAfter())
 		}
 		wakes, err := follower.Wait(now.Add(3 * r.SilentAfter()))
 		if err != nil || wakes[0]&rules.WakeSilent != 0 {

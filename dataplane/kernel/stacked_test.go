@@ -36,7 +36,7 @@ func TestStackedTunnelIsServed(t *testing.T) {
 		})
 	})
 	w.Enter(t, 0)
-	pair[0].beat(t, roster)
+	pair[0].heartbeat(t, roster)
 	pair[0].awaitReply(t, 1, 1)
 }
 
@@ -53,6 +53,6 @@ func TestStackedVLANTagHasPriority(t *testing.T) {
 	})
 	w.Enter(t, 0)
 	pair[0].Stamp(0)
-	must.Do(t, pair[0].Apply(clockBeats(roster)))
-	pair[0].awaitCount(t, rules.ReasonEchoTaken, 3)
+	must.Do(t, pair[0].Apply(clockHeartbeats(roster)))
+	pair[0].awaitCount(t, rules.ReasonReplyTaken, 3)
 }

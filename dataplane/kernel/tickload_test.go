@@ -40,13 +40,13 @@ func TestFollowerNeedsNoTick(t *testing.T) {
 	leader, follower := pair[0], pair[1]
 	follower.delayTick(t)
 	w.Enter(t, 0)
-	leader.beat(t, roster)
+	leader.heartbeat(t, roster)
 	leader.waitFor(t, rules.WakeQuorum)
-	must.Do(t, leader.Apply(rules.Command{Kind: rules.CommandAsk}))
+	must.Do(t, leader.Apply(rules.Operation{Kind: rules.OperationAsk}))
 
 	w.Enter(t, 1)
 	follower.waitFor(t, rules.WakeSilent)
-	must.Do(t, follower.Apply(rules.Command{Kind: rules.CommandAsk, WindowNS: uint64(testTimeout)}))
+	must.Do(t, follower.Apply(rules.Operation{Kind: rules.OperationAsk, WindowNS: uint64(testTimeout)}))
 	probe := rules.Frame{Kind: rules.KindProbe, Cluster: follower.opt.ClusterID, Instance: 1, From: 1, To: rules.ToAll}
 	must.Do(t, follower.Send([]rules.Outgoing{{To: rules.Of(0), Frame: probe}}))
 	eventually(t, "the leader's probe reply is counted", func() bool {
@@ -57,9 +57,9 @@ func TestFollowerNeedsNoTick(t *testing.T) {
 
 // TestCampaignWaitsForTick checks that a node neither campaigns nor leads before rc_tick is loaded.
 func TestCampaignWaitsForTick(t *testing.T) {
-	for name, c := range map[string]rules.Command{
-		"campaign": {Kind: rules.CommandAsk, Ballot: rules.NewBallot(0, 1, 0), Preparing: 1},
-		"lead":     beatCommand(&rules.Roster{}, both),
+	for name, c := range map[string]rules.Operation{
+		"campaign": {Kind: rules.OperationAsk, Ballot: rules.NewBallot(0, 1, 0), Preparing: 1},
+		"lead":     heartbeatOperation(&rules.Roster{}, both),
 	} {
 		t.Run(name, func(t *testing.T) {
 			planetest.NewWire(t)
@@ -85,7 +85,7 @@ func TestFailedTickLoadEndsWait(t *testing.T) {
 	s := &testNode{Plane: openKernel(t, planetest.Options(planetest.PinDir(t)))}
 	s.delayTick(t)(ErrCannotLead)
 	_, waitErr := s.Wait(0)
-	for _, err := range []error{waitErr, s.Apply(beatCommand(&rules.Roster{}, both))} {
+	for _, err := range []error{waitErr, s.Apply(heartbeatOperation(&rules.Roster{}, both))} {
 		if !errors.Is(err, ErrCannotLead) {
 			t.Errorf("got error %v, want %v", err, ErrCannotLead)
 		}

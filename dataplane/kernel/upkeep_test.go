@@ -23,11 +23,11 @@ func TestNodeLeadsWhileWorkerIsStuck(t *testing.T) {
 	leader.worker.Start("stuck", func() { close(stuck); <-release })
 	<-stuck
 	must.Do(t, leader.Name(0, roster))
-	c := clockBeats(roster)
-	c.Beats.Rounds = 60
+	c := clockHeartbeats(roster)
+	c.Heartbeats.Rounds = 60
 	leader.Stamp(0)
 	must.Do(t, leader.Apply(c))
-	planetest.DescribedAs(t, leader, "heartbeats of the thread", func(*plane.Description) bool { return leader.threadBeats[0].Load() > 5 })
+	planetest.DescribedAs(t, leader, "heartbeats of the thread", func(*plane.Description) bool { return leader.threadHeartbeats[0].Load() > 5 })
 	eventually(t, "a quorum has answered", func() bool {
 		_, tally := leader.state(both)
 		return tally.QuorumAt > 0

@@ -100,8 +100,8 @@ func (e *Ether) SetPeers(level uint8, r *rules.Roster) {
 		return
 	}
 	clear(e.peers[:])
-	for i := range r.Seats {
-		if s := &r.Seats[i]; len(s.Rails) > e.rail && s.Rails[e.rail].MAC != [6]byte{} {
+	for i := range r.Entries {
+		if s := &r.Entries[i]; len(s.Rails) > e.rail && s.Rails[e.rail].MAC != [6]byte{} {
 			e.peers[s.Slot] = rawAddr(s.Rails[e.rail].MAC)
 		}
 	}

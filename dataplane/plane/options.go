@@ -77,11 +77,11 @@ type Options struct {
 	// CPUs are the CPUs on which the kernel data plane runs its clock and its silence timers. The zero value allows any
 	// CPU. Everything else runs on the caller's threads, or on the CPU that receives a frame.
 	CPUs unix.CPUSet
-	// Interval is the expected heartbeat interval, used to prepare the clock. Commands set the actual interval.
+	// Interval is the expected heartbeat interval, used to prepare the clock. Operations set the actual interval.
 	Interval time.Duration
 	// ViewSize is the size in bytes of the memory in which views are published. It must be a multiple of the page size.
 	ViewSize int
-	Nap      time.Duration // Nap is the maximum time between two calls of Stamp by a healthy daemon.
+	MaxSleep time.Duration // MaxSleep is the maximum time between two calls of Stamp by a healthy daemon.
 	RunsVMs  bool          // RunsVMs is true if the fences of VMs may depend on the kernel's register.
 	// DeviceTimeout is how long Name and Apply wait for the Worker to look up routes or to join a multicast group.
 	// After that time they return, and the work finishes in the background.

@@ -23,9 +23,10 @@ type Plane interface {
 	// the members whose slots are in of. It makes no system call.
 	Snapshot(p rules.Place, r *rules.Register, t *rules.Tally, of rules.Bitmap)
 
-	// Apply executes one command atomically on the command's Place. For CommandVacate, the data plane generates the new
-	// incarnation. If a CommandBeat requests an immediate heartbeat, it has been sent when Apply returns.
-	Apply(c rules.Command) error
+	// Apply executes one operation atomically on the operation's Place. For OperationVacate, the data plane generates
+	// the new incarnation. If an OperationHeartbeat requests an immediate heartbeat, it has been sent when Apply
+	// returns.
+	Apply(c rules.Operation) error
 
 	// Trouble returns the error from sending the latest heartbeats, or nil if they were sent to all members.
 	Trouble() error
@@ -43,7 +44,7 @@ type Plane interface {
 	SetKeys(k *wire.Keys) error
 
 	// Stamp records in all registers that the daemon is alive, along with its health bits. It also starts the data
-	// plane's housekeeping, so call it soon after Wait returns and at least once per Options.Nap.
+	// plane's housekeeping, so call it soon after Wait returns and at least once per Options.MaxSleep.
 	Stamp(health uint16)
 
 	// Show records the state of each occupied slot of level 0, for tools that read the pinned maps.
@@ -80,7 +81,7 @@ func Overdue(p rules.Place, r *rules.Register, now rules.Time) rules.Wake {
 	switch {
 	case p > 0 && r.State == rules.RegisterVacant:
 		return 0
-	case r.Serves() && r.BeatAt != 0 && now.Since(r.BeatAt) >= r.SilentAfter():
+	case r.Serves() && r.HeartbeatAt != 0 && now.Since(r.HeartbeatAt) >= r.SilentAfter():
 		return Confirmable | rules.WakeSilent
 	}
 	return Confirmable

@@ -284,9 +284,9 @@ func Parcels(out *rules.Outgoing, own *[rules.Places]rules.Register, members *[r
 }
 
 // Retry resends the heartbeat that was just sent to the members that missed a round, directly and through relays.
-func Retry(by Transport, a *rules.Asking, beat rules.Frame, keys *wire.Keys) error {
+func Retry(by Transport, a *rules.Asking, heartbeat rules.Frame, keys *wire.Keys) error {
 	var first error
-	for _, f := range a.Retries(beat) {
+	for _, f := range a.Retries(heartbeat) {
 		first = cmp.Or(first, by.Send(f.Level, wire.AppendFrame(nil, &f, keys), rules.Of(f.Hop())))
 	}
 	return first

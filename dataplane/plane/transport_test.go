@@ -69,10 +69,10 @@ func TestUDPReachesEverySlot(t *testing.T) {
 			for slot := range uint16(3) {
 				opt := planetest.UDPOptions(t, family.other)
 				listeners = append(listeners, listen(t, opt))
-				roster.Seats = append(roster.Seats, udpEntry(slot, family.other, opt.Port))
+				roster.Entries = append(roster.Entries, udpEntry(slot, family.other, opt.Port))
 			}
 			tr.SetPeers(0, &roster)
-			f := planetest.Beat()
+			f := planetest.Heartbeat()
 			must.Do(t, tr.Send(0, wire.AppendFrame(nil, &f, planetest.Keys()), rules.Of(0, 2)))
 			for slot, want := range []int{1, 0, 1} {
 				if got := drainFrames(t, listeners[slot]); got != want {
@@ -87,7 +87,7 @@ func TestUDPContinuesPastUnreachableSlots(t *testing.T) {
 	tr := openTransport(t, planetest.UDPOptions(t, "127.0.0.1"))
 	live := planetest.UDPOptions(t, "127.0.0.2")
 	listener := listen(t, live)
-	roster := rules.Roster{Seats: []rules.Entry{
+	roster := rules.Roster{Entries: []rules.Entry{
 		{Slot: 0}, // no rail
 		udpEntry(1, "fd00::1", plane.DefaultPort),   // a different address family
 		udpEntry(2, "240.0.0.1", plane.DefaultPort), // no route from the loopback address
@@ -95,7 +95,7 @@ func TestUDPContinuesPastUnreachableSlots(t *testing.T) {
 		udpEntry(4, "127.0.0.3", live.Port), // no listener, so the kernel returns an ICMP error
 	}}
 	tr.SetPeers(0, &roster)
-	f := planetest.Beat()
+	f := planetest.Heartbeat()
 	for range 3 {
 		err := tr.Send(0, wire.AppendFrame(nil, &f, planetest.Keys()), rules.Of(0, 1, 2, 3, 4))
 		if !errors.Is(err, plane.ErrNoAddress) || !strings.Contains(err.Error(), "slot 0") {
@@ -119,8 +119,8 @@ func TestSendOnlyUDPQueuesNothing(t *testing.T) {
 	opt := planetest.UDPOptions(t, "127.0.0.1")
 	sendOnly := openTransport(t, opt)
 	other := openTransport(t, planetest.UDPOptions(t, "127.0.0.2"))
-	other.SetPeers(0, &rules.Roster{Seats: []rules.Entry{udpEntry(0, "127.0.0.1", opt.Port)}})
-	f := planetest.Beat()
+	other.SetPeers(0, &rules.Roster{Entries: []rules.Entry{udpEntry(0, "127.0.0.1", opt.Port)}})
+	f := planetest.Heartbeat()
 	must.Do(t, other.Send(0, wire.AppendFrame(nil, &f, planetest.Keys()), rules.Of(0)))
 	if got := drainFrames(t, sendOnly.(plane.Rails)[0].(*plane.UDP)); got != 0 {
 		t.Errorf("a send-only socket queued %d frames", got)
@@ -141,8 +141,8 @@ func TestUDPMarksFrames(t *testing.T) {
 		listener := listen(t, to)
 		must.Do(t, unix.SetsockoptInt(listener.Socket, c.level, c.ask, 1))
 		tr := openTransport(t, opt)
-		tr.SetPeers(0, &rules.Roster{Seats: []rules.Entry{udpEntry(0, c.address, to.Port)}})
-		f := planetest.Beat()
+		tr.SetPeers(0, &rules.Roster{Entries: []rules.Entry{udpEntry(0, c.address, to.Port)}})
+		f := planetest.Heartbeat()
 		must.Do(t, tr.Send(0, wire.AppendFrame(nil, &f, planetest.Keys()), rules.Of(0)))
 		control := make([]byte, 128)
 		_, n, _, _, err := unix.Recvmsg(listener.Socket, make([]byte, wire.FrameLen), control, unix.MSG_DONTWAIT)
@@ -222,14 +222,14 @@ func TestDeadNeighborsDoNotBlockSending(t *testing.T) {
 		listener = listen(t, opt)
 		return unix.SetsockoptInt(listener.Socket, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 4<<20)
 	})
-	roster := &rules.Roster{Seats: []rules.Entry{udpEntry(0, "10.99.0.2", plane.DefaultPort)}}
+	roster := &rules.Roster{Entries: []rules.Entry{udpEntry(0, "10.99.0.2", plane.DefaultPort)}}
 	var dead rules.Bitmap
 	for slot := range uint16(40) {
-		roster.Seats = append(roster.Seats, udpEntry(slot+1, netip.AddrFrom4([4]byte{10, 99, 1, byte(slot + 1)}).String(), plane.DefaultPort))
+		roster.Entries = append(roster.Entries, udpEntry(slot+1, netip.AddrFrom4([4]byte{10, 99, 1, byte(slot + 1)}).String(), plane.DefaultPort))
 		dead.Set(slot + 1)
 	}
 	tr.SetPeers(0, roster)
-	f := planetest.Beat()
+	f := planetest.Heartbeat()
 	frame := wire.AppendFrame(nil, &f, planetest.Keys())
 	const rounds = 400
 	for range rounds {

@@ -148,8 +148,8 @@ func (u *UDP) LeaveGroup() error { return nil }
 func (u *UDP) SetPeers(level uint8, r *rules.Roster) {
 	peers := &u.peers[level]
 	clear(peers[:])
-	for i := range r.Seats {
-		if s := &r.Seats[i]; len(s.Rails) > u.rail {
+	for i := range r.Entries {
+		if s := &r.Entries[i]; len(s.Rails) > u.rail {
 			peers[s.Slot] = u.sockaddr(s.Rails[u.rail].UDP)
 		}
 	}

@@ -13,10 +13,10 @@ func Keys() *wire.Keys {
 	}}
 }
 
-// Beat returns a sample heartbeat.
-func Beat() rules.Frame {
+// Heartbeat returns a sample heartbeat.
+func Heartbeat() rules.Frame {
 	return rules.Frame{
-		Kind: rules.KindBeat, Cluster: 0x1122334455667788, Instance: 3, Group: 0x0102, From: 7, To: rules.ToAll,
+		Kind: rules.KindHeartbeat, Cluster: 0x1122334455667788, Instance: 3, Group: 0x0102, From: 7, To: rules.ToAll,
 		Ballot: rules.NewBallot(1, 9, 7), Round: 42, Sent: 1234567890123,
 		Ask: rules.Ask{
 			Seq: 5, Committed: 4, Digest: 0xfeedfacecafebeef, Roster: 0xabcdef, Epoch: 5,
@@ -26,10 +26,10 @@ func Beat() rules.Frame {
 	}
 }
 
-// Echo returns a sample heartbeat reply.
-func Echo() rules.Frame {
+// Reply returns a sample heartbeat reply.
+func Reply() rules.Frame {
 	return rules.Frame{
-		Kind: rules.KindEcho, Level: 1, Cluster: 0x1122334455667788, Instance: 3, Group: 0x0102, From: 12, To: 7,
+		Kind: rules.KindReply, Level: 1, Cluster: 0x1122334455667788, Instance: 3, Group: 0x0102, From: 12, To: 7,
 		Ballot: rules.NewBallot(1, 9, 7), Round: 42, Sent: 1234567890123,
 		Reply: rules.Reply{
 			Incarnation: 0x0123456789abcdef, Promised: rules.NewBallot(1, 9, 7),
@@ -37,7 +37,7 @@ func Echo() rules.Frame {
 				Ballot: rules.NewBallot(1, 9, 7), Seq: 5, Digest: 0xfeedfacecafebeef, Roster: 0xabcdef,
 				New: rules.Of(1, 2, 64, 255), Old: rules.Of(1, 2, 3),
 			},
-			Committed: 4, Roster: 0xabcdef, SilenceUS: 10_007, AgentAgeMS: 12, Health: 1,
+			Committed: 4, Roster: 0xabcdef, SilenceUS: 10_007, DaemonAgeMS: 12, Health: 1,
 			WireMin: 1, WireMax: 1,
 			Below: rules.Report{Seq: 77, Digest: 0x99, Members: rules.Of(0, 200), Generation: 2, Group: 12},
 		},

@@ -46,10 +46,10 @@ func NewGroup(t testing.TB, n int, open func(i int) plane.Plane) *Group {
 		t.Cleanup(func() { s.Close() })
 		g.Planes = append(g.Planes, s)
 		peer := rules.Peer{Name: fmt.Sprintf("cn%03d", i), RPC: "cn:1", Incarnation: g.Register(i).Incarnation, Rails: Endpoints(s)}
-		g.Roster.Seats = append(g.Roster.Seats, rules.Entry{Slot: uint16(i), Peer: peer})
+		g.Roster.Entries = append(g.Roster.Entries, rules.Entry{Slot: uint16(i), Peer: peer})
 	}
 	for i, p := range g.Planes {
-		Join(t, p, rules.Command{Cluster: wire.ClusterID(TestCluster), Instance: TestInstance, Group: TestGroup, Slot: uint16(i)}, &g.Roster)
+		Join(t, p, rules.Operation{Cluster: wire.ClusterID(TestCluster), Instance: TestInstance, Group: TestGroup, Slot: uint16(i)}, &g.Roster)
 	}
 	return g
 }
@@ -63,9 +63,9 @@ func Endpoints(p plane.Plane) (at []rules.Endpoint) {
 }
 
 // Join makes a data plane join a group, and gives it the roster.
-func Join(t testing.TB, p plane.Plane, join rules.Command, r *rules.Roster) {
+func Join(t testing.TB, p plane.Plane, join rules.Operation, r *rules.Roster) {
 	t.Helper()
-	if join.Kind = rules.CommandJoin; p.Apply(join) != nil {
+	if join.Kind = rules.OperationJoin; p.Apply(join) != nil {
 		t.Fatalf("command %+v failed", join)
 	}
 	Tell(t, p, join.Place(), r)
@@ -74,7 +74,7 @@ func Join(t testing.TB, p plane.Plane, join rules.Command, r *rules.Roster) {
 // Tell gives a member a new roster of its group.
 func Tell(t testing.TB, p plane.Plane, at rules.Place, r *rules.Roster) {
 	t.Helper()
-	hold := rules.Command{Kind: rules.CommandHold, Level: at.Level(), Seat: at.Seat(), Rosters: [rules.HeldRosters]uint64{r.Version()}}
+	hold := rules.Operation{Kind: rules.OperationHold, Level: at.Level(), Seat: at.Seat(), Rosters: [rules.HeldRosters]uint64{r.Version()}}
 	must.Do(t, errors.Join(p.Apply(hold), p.Name(at.Level(), r)))
 }
 
@@ -116,14 +116,14 @@ func (g *Group) Send(o rules.Outgoing) {
 	must.Do(g.T, g.Planes[0].Send([]rules.Outgoing{o}))
 }
 
-// Beat makes the leader send the next round's heartbeat immediately.
-func (g *Group) Beat(a rules.Ask) {
+// Heartbeat makes the leader send the next round's heartbeat immediately.
+func (g *Group) Heartbeat(a rules.Ask) {
 	g.T.Helper()
 	g.Round++
 	g.Planes[0].Stamp(0)
-	c := rules.Command{
-		Kind: rules.CommandBeat, Now: 1, Ballot: g.Ballot, Seq: a.Seq, New: g.Everybody(), Old: g.Everybody(), WindowNS: uint64(Patience),
-		Beats: rules.Beats{
+	c := rules.Operation{
+		Kind: rules.OperationHeartbeat, Now: 1, Ballot: g.Ballot, Seq: a.Seq, New: g.Everybody(), Old: g.Everybody(), WindowNS: uint64(Patience),
+		Heartbeats: rules.Heartbeats{
 			Committed: a.Committed, Digest: a.Digest, Roster: g.Roster.Version(), Epoch: a.Epoch, EpochDigest: a.EpochDigest,
 			GraceNS: 1 << 62, StaleMS: 1 << 31, IntervalUS: 1e9, LeaseUS: 35e8, Rounds: 5, // longer than any test
 		},
@@ -228,7 +228,7 @@ func Agree(t *testing.T, g *Group) {
 	all := g.Everybody()
 	others := all.Minus(rules.Of(0))
 	leader := g.Planes[0]
-	collect := rules.Command{Kind: rules.CommandAsk, Preparing: 1, Ballot: g.Ballot, New: all, Old: all, WindowNS: uint64(Patience)}
+	collect := rules.Operation{Kind: rules.OperationAsk, Preparing: 1, Ballot: g.Ballot, New: all, Old: all, WindowNS: uint64(Patience)}
 	must.Do(t, leader.Apply(collect))
 	g.Send(g.Ask(rules.KindPrepare, rules.Ask{}))
 	for s := range others.All() {
@@ -243,7 +243,7 @@ func Agree(t *testing.T, g *Group) {
 		t.Errorf("promises woke the candidate for %b", wake)
 	}
 
-	g.Beat(rules.Ask{Seq: 1, Digest: 0xd1})
+	g.Heartbeat(rules.Ask{Seq: 1, Digest: 0xd1})
 	for s := range others.All() {
 		wake := g.ServeUntil(int(s), "the proposal", func(r *rules.Register, _ *rules.Tally) bool { return r.Accepted.Seq == 1 })
 		if wake != 0 {
@@ -254,7 +254,7 @@ func Agree(t *testing.T, g *Group) {
 		t.Errorf("votes woke the leader for %b, want only WakeQuorum", wake)
 	}
 
-	g.Beat(rules.Ask{Seq: 1, Digest: 0xd1, Committed: 1, Heard1: all, Epoch: 1})
+	g.Heartbeat(rules.Ask{Seq: 1, Digest: 0xd1, Committed: 1, Heard1: all, Epoch: 1})
 	want := rules.Commit{Ballot: collect.Ballot, Seq: 1, Digest: 0xd1, Roster: g.Roster.Version(), Members: all}
 	for i := range g.Planes {
 		wake := g.ServeUntil(i, "the commit", func(r *rules.Register, _ *rules.Tally) bool { return r.Committed.Seq == 1 })
@@ -263,9 +263,11 @@ func Agree(t *testing.T, g *Group) {
 		}
 	}
 
-	g.Beat(rules.Ask{Seq: 1, Digest: 0xd1, Committed: 1, Epoch: 1})
+	g.Heartbeat(rules.Ask{Seq: 1, Digest: 0xd1, Committed: 1, Epoch: 1})
 	for i := range g.Planes {
-		wake := g.ServeUntil(i, "the lease", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == g.Round && r.Valid(plane.Now()) })
+		wake := g.ServeUntil(i, "the lease", func(r *rules.Register, _ *rules.Tally) bool {
+			return r.HeartbeatRound == g.Round && r.Valid(plane.Now())
+		})
 		if wake != 0 {
 			t.Errorf("a heartbeat without changes woke plane %d for %b", i, wake)
 		}

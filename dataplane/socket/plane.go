@@ -28,30 +28,30 @@ import (
 // Plane is the socket data plane. The goroutine that calls Wait answers the frames. If Options.Registers is empty,
 // every Open starts a new incarnation.
 type Plane struct {
-	report     plane.Report
-	opt        plane.Options
-	registers  [rules.Places]rules.Register
-	tallies    [rules.Levels]rules.Tally
-	relays     [rules.Levels]rules.Relays
-	kernel     *rules.Kernel                // applies the rules to the three fields above
-	file       *registerFile                // nil if the registers are not being saved
-	staged     atomic.Pointer[registerFile] // a file that the worker has created, until Stamp takes it
-	keys       *wire.Keys
-	out        plane.Senders
-	worker     *plane.Worker // makes all requests about devices and files once the data plane is open
-	receiving  sync.Mutex    // guards receivers, which the worker replaces
-	receivers  []receiver
-	bindings   []plane.Binding // indexed by rail; belongs to the worker
-	watcher    *plane.Watcher
-	poller     *plane.Poller
-	sendErrs   [rules.Levels]error // the send error of each level's last heartbeat
-	beatCPU    plane.Processor     // the CPU that sent the last heartbeat
-	stats      [rules.Reasons]atomic.Uint64
-	shared     *plane.Page // a copy of the level 0 register, for clients
-	view       *plane.Page
-	receiveBuf [receiveBufferLen]byte
-	frame      []byte            // a buffer for encoding frames
-	drops      map[int]dropWatch // keyed by the descriptor of a receiver
+	report       plane.Report
+	opt          plane.Options
+	registers    [rules.Places]rules.Register
+	tallies      [rules.Levels]rules.Tally
+	relays       [rules.Levels]rules.Relays
+	kernel       *rules.Kernel                // applies the rules to the three fields above
+	file         *registerFile                // nil if the registers are not being saved
+	staged       atomic.Pointer[registerFile] // a file that the worker has created, until Stamp takes it
+	keys         *wire.Keys
+	out          plane.Senders
+	worker       *plane.Worker // makes all requests about devices and files once the data plane is open
+	receiving    sync.Mutex    // guards receivers, which the worker replaces
+	receivers    []receiver
+	bindings     []plane.Binding // indexed by rail; belongs to the worker
+	watcher      *plane.Watcher
+	poller       *plane.Poller
+	sendErrs     [rules.Levels]error // the send error of each level's last heartbeat
+	heartbeatCPU plane.Processor     // the CPU that sent the last heartbeat
+	stats        [rules.Reasons]atomic.Uint64
+	shared       *plane.Page // a copy of the level 0 register, for clients
+	view         *plane.Page
+	receiveBuf   [receiveBufferLen]byte
+	frame        []byte            // a buffer for encoding frames
+	drops        map[int]dropWatch // keyed by the descriptor of a receiver
 
 	datagrams      plane.DatagramGate
 	hasNewDatagram bool // whether a new datagram has arrived since Wait last returned
@@ -191,15 +191,15 @@ func (s *Plane) Snapshot(p rules.Place, r *rules.Register, t *rules.Tally, of ru
 }
 
 // Apply implements Plane.
-func (s *Plane) Apply(c rules.Command) error {
+func (s *Plane) Apply(c rules.Operation) error {
 	p := c.Place()
 	r := &s.registers[p]
-	if c.Kind == rules.CommandJoin && p == 0 && r.State == rules.RegisterVacant {
+	if c.Kind == rules.OperationJoin && p == 0 && r.State == rules.RegisterVacant {
 		if err := s.JoinMulticast(c.Group); err != nil {
 			return fmt.Errorf("join group %d: %w", c.Group, err)
 		}
 	}
-	if c.Kind == rules.CommandVacate {
+	if c.Kind == rules.OperationVacate {
 		if p == 0 {
 			if err := s.LeaveMulticast(); err != nil {
 				return fmt.Errorf("vacate: %w", err)
@@ -209,7 +209,7 @@ func (s *Plane) Apply(c rules.Command) error {
 	}
 	s.kernel.Apply(&c)
 	s.save(p)
-	s.sendDueBeats(0)
+	s.sendDueHeartbeats(0)
 	s.publish()
 	return nil
 }
@@ -227,7 +227,7 @@ func (s *Plane) SetKeys(keys *wire.Keys) error {
 
 func (s *Plane) applyKeys() error {
 	for p := range s.registers {
-		if err := s.Apply(s.keys.Command(rules.Place(p))); err != nil {
+		if err := s.Apply(s.keys.Operation(rules.Place(p))); err != nil {
 			return err
 		}
 	}
@@ -268,7 +268,7 @@ func (s *Plane) send(out *rules.Outgoing) error {
 // Stamp implements Plane.
 func (s *Plane) Stamp(health uint16) {
 	now := plane.Now()
-	s.kernel.Stamp(now, rules.DaemonHealth(health, s.opt.Nap))
+	s.kernel.Stamp(now, rules.DaemonHealth(health, s.opt.MaxSleep))
 	s.publish()
 	s.resumeSaving()
 }
@@ -292,7 +292,7 @@ func (s *Plane) Stats() (counts [rules.Reasons]uint64) {
 func (s *Plane) Describe() plane.Description {
 	s.worker.Warn()
 	d := s.report.Description()
-	d.Pacing.CPU = s.beatCPU.Last()
+	d.Pacing.CPU = s.heartbeatCPU.Last()
 	return d
 }
 
@@ -336,24 +336,24 @@ func (s *Plane) Close() error {
 	return nil
 }
 
-// sendDueBeats sends the heartbeats that are due or were requested.
-func (s *Plane) sendDueBeats(now rules.Time) {
+// sendDueHeartbeats sends the heartbeats that are due or were requested.
+func (s *Plane) sendDueHeartbeats(now rules.Time) {
 	for level := range s.tallies {
 		if now >= s.tallies[level].Due() {
-			s.beat(uint8(level))
+			s.heartbeat(uint8(level))
 		}
 	}
 }
 
-// beat sends a level's heartbeat and its retries, if one is due or was requested.
-func (s *Plane) beat(level uint8) {
-	beat, sent := s.kernel.Beat(plane.Now(), level)
+// heartbeat sends a level's heartbeat and its retries, if one is due or was requested.
+func (s *Plane) heartbeat(level uint8) {
+	heartbeat, sent := s.kernel.Heartbeat(plane.Now(), level)
 	if !sent {
 		return
 	}
-	s.beatCPU.Note()
+	s.heartbeatCPU.Note()
 	s.publish()
-	s.sendErrs[level] = errors.Join(s.send(&beat), plane.Retry(&s.out, &s.tallies[level].Asking, beat.Frame, s.keys))
+	s.sendErrs[level] = errors.Join(s.send(&heartbeat), plane.Retry(&s.out, &s.tallies[level].Asking, heartbeat.Frame, s.keys))
 }
 
 // Trouble implements Plane.
@@ -434,7 +434,7 @@ func (s *Plane) Wait(deadline rules.Time) (plane.Wakes, error) {
 			s.worker.Start("links", s.refreshRails)
 		}
 		now := plane.Now()
-		s.sendDueBeats(now)
+		s.sendDueHeartbeats(now)
 		s.kernel.TellSilence(now)
 		if s.kernel.Wakes.Any() || interrupted || s.hasNewDatagram || now >= deadline {
 			s.hasNewDatagram = false

@@ -83,7 +83,7 @@ func TestSocketIncarnations(t *testing.T) {
 		s, err := Open(opt)
 		must.Do(t, err)
 		expectNew(s, "opened")
-		must.Do(t, s.Apply(rules.Command{Kind: rules.CommandVacate}))
+		must.Do(t, s.Apply(rules.Operation{Kind: rules.OperationVacate}))
 		expectNew(s, "vacated")
 		must.Do(t, s.Close())
 		s.Interrupt() // This must be harmless after Close.
@@ -123,12 +123,12 @@ func TestSocketPages(t *testing.T) {
 	}
 	check("seated")
 	s.Stamp(7)
-	if mapped.Health != 7 || mapped.AgentAt == 0 {
-		t.Errorf("stamped: health %d, at %d", mapped.Health, mapped.AgentAt)
+	if mapped.Health != 7 || mapped.DaemonAt == 0 {
+		t.Errorf("stamped: health %d, at %d", mapped.Health, mapped.DaemonAt)
 	}
 	check("stamped")
-	g.Beat(rules.Ask{Seq: 1})
-	g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == g.Round })
+	g.Heartbeat(rules.Ask{Seq: 1})
+	g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.HeartbeatRound == g.Round })
 	check("after a heartbeat")
 
 	p.ViewPage[0] = 42

@@ -63,7 +63,7 @@ func groupWithInjector(t *testing.T) (*planetest.Group, *planetest.Namespace, *i
 
 func TestSocketEtherDestinations(t *testing.T) {
 	g, _, tap := groupWithInjector(t)
-	own := g.Roster.Seats[0].Rails[0].MAC
+	own := g.Roster.Entries[0].Rails[0].MAC
 	group := plane.GroupMAC(wire.ClusterID(planetest.TestCluster), 0, planetest.TestGroup, 0)
 	other := own
 	other[5]++
@@ -126,7 +126,7 @@ func TestSocketEtherSurvivesLinkFlap(t *testing.T) {
 			t.Fatalf("link down: woken for %b, %v", wake, err)
 		}
 	}
-	o := g.Ask(rules.KindBeat, rules.Ask{})
+	o := g.Ask(rules.KindHeartbeat, rules.Ask{})
 	o.To.Set(1)
 	if err := g.Planes[0].Send([]rules.Outgoing{o}); err == nil {
 		t.Error("link down: sending a heartbeat succeeded")
@@ -136,16 +136,16 @@ func TestSocketEtherSurvivesLinkFlap(t *testing.T) {
 		if plane.Now() > end {
 			t.Fatalf("no frame was received after the link came back: %v", planetest.Counted(g.Planes[0]))
 		}
-		tap.send(g.Roster.Seats[0].Rails[0].MAC, 0, frame) // Frames are lost until the bridge notices the carrier.
+		tap.send(g.Roster.Entries[0].Rails[0].MAC, 0, frame) // Frames are lost until the bridge notices the carrier.
 		if _, err := g.Planes[0].Wait(plane.Now().Add(1e6)); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// TestEtherBeatIsOneFrame checks that a frame for all members is sent once, to the multicast address, regardless of the
-// slots.
-func TestEtherBeatIsOneFrame(t *testing.T) {
+// TestEtherHeartbeatIsOneFrame checks that a frame for all members is sent once, to the multicast address, regardless
+// of the slots.
+func TestEtherHeartbeatIsOneFrame(t *testing.T) {
 	_, hosts := planetest.NewSegment(t, 2)
 	g := planetest.NewGroup(t, 1, func(int) plane.Plane { return openEtherPlane(t, hosts[0]) })
 	var tr plane.Transport

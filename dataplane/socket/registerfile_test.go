@@ -75,7 +75,7 @@ func TestSocketAdopts(t *testing.T) {
 		want, opt := g.Register(i), afterKill(t, all[i])
 		for range 2 {
 			s, got, about := mustOpen(t, opt)
-			if want.AgentAt = got.AgentAt; got != want || !about.Adopted || len(about.Refused)+len(about.Warnings) > 0 {
+			if want.DaemonAt = got.DaemonAt; got != want || !about.Adopted || len(about.Refused)+len(about.Warnings) > 0 {
 				t.Errorf("plane %d: adopted %v, refused %v, warnings %v, got\n%+v, want\n%+v",
 					i, about.Adopted, about.Refused, about.Warnings, got, want)
 			}
@@ -87,7 +87,7 @@ func TestSocketAdopts(t *testing.T) {
 			}
 		}
 		s, _, _ := mustOpen(t, opt)
-		must.Do(t, s.Apply(rules.Command{Kind: rules.CommandVacate}))
+		must.Do(t, s.Apply(rules.Operation{Kind: rules.OperationVacate}))
 		_, got, _ := mustOpen(t, afterKill(t, opt))
 		if got.State != rules.RegisterVacant || got.Incarnation == want.Incarnation || got.Incarnation != s.registers[0].Incarnation {
 			t.Errorf("register after vacating: %+v", got)
@@ -128,10 +128,10 @@ func TestRegisterIsSavedBeforeReply(t *testing.T) {
 	g, all := savingGroup(t, 2)
 	s := socketOf(g, 1)
 	next := rules.NewBallot(0, 2, 0)
-	for _, kind := range []rules.Kind{rules.KindPrepare, rules.KindBeat} {
+	for _, kind := range []rules.Kind{rules.KindPrepare, rules.KindHeartbeat} {
 		f := g.Ask(kind, rules.Ask{Seq: 2, Digest: 0xd2, Roster: g.Roster.Version(), New: g.Everybody(), Old: g.Everybody(), Committed: 1}).Frame
 		f.Ballot, f.Round, f.Flags, f.Ask.Prior = next, g.Round+1, rules.FlagHandOver, g.Ballot
-		if kind == rules.KindBeat {
+		if kind == rules.KindHeartbeat {
 			f.Flags, f.Ask.Prior = 0, 0
 		}
 		answered := 0
@@ -141,7 +141,7 @@ func TestRegisterIsSavedBeforeReply(t *testing.T) {
 			if err != nil || saved == nil {
 				t.Fatal(saved, err)
 			}
-			if saved[0] != s.registers[0] || saved[0].Promised != next || (kind == rules.KindBeat) != (saved[0].Accepted.Seq == 2) {
+			if saved[0] != s.registers[0] || saved[0].Promised != next || (kind == rules.KindHeartbeat) != (saved[0].Accepted.Seq == 2) {
 				t.Errorf("kind %d was answered while the saved register was\n%+v", kind, saved[0])
 			}
 		}}

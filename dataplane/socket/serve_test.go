@@ -62,21 +62,21 @@ func wrongFrames(g *planetest.Group) []struct {
 	want  rules.Reason
 } {
 	keys := planetest.Keys()
-	beat := g.Ask(rules.KindBeat, rules.Ask{Seq: 9, New: rules.Of(0), Old: rules.Of(0), Roster: g.Roster.Version()}).Frame
-	beat.Round = 100
-	echo := beat
-	echo.Kind, echo.Ask, echo.From, echo.To = rules.KindEcho, rules.Ask{}, 0, 1
+	heartbeat := g.Ask(rules.KindHeartbeat, rules.Ask{Seq: 9, New: rules.Of(0), Old: rules.Of(0), Roster: g.Roster.Version()}).Frame
+	heartbeat.Round = 100
+	reply := heartbeat
+	reply.Kind, reply.Ask, reply.From, reply.To = rules.KindReply, rules.Ask{}, 0, 1
 	with := func(f rules.Frame, change func(f *rules.Frame)) []byte {
 		change(&f)
 		return wire.AppendFrame(nil, &f, keys)
 	}
 	corrupted := func(change func(b []byte)) []byte {
-		b := wire.AppendFrame(nil, &beat, keys)
+		b := wire.AppendFrame(nil, &heartbeat, keys)
 		change(b)
 		planetest.Seal(b, keys)
 		return b
 	}
-	good := wire.AppendFrame(nil, &beat, keys)
+	good := wire.AppendFrame(nil, &heartbeat, keys)
 	stranger := &wire.Keys{Slots: [wire.KeySlots][16]byte{{0xff}}}
 	return []struct {
 		name  string
@@ -92,24 +92,24 @@ func wrongFrames(g *planetest.Group) []struct {
 		{"kind 0", corrupted(func(b []byte) { b[wire.AtKind] = 0 }), rules.ReasonBadKind},
 		{"kind 8", corrupted(func(b []byte) { b[wire.AtKind] = 8 }), rules.ReasonBadKind},
 		{"no tag", func() []byte { b := append([]byte(nil), good...); clear(b[wire.AtTag : wire.AtTag+8]); return b }(), rules.ReasonBadTag},
-		{"another key", wire.AppendFrame(nil, &beat, stranger), rules.ReasonBadTag},
+		{"another key", wire.AppendFrame(nil, &heartbeat, stranger), rules.ReasonBadTag},
 		{"corrupted in transit", func() []byte { b := append([]byte(nil), good...); b[wire.FrameLen-1]++; return b }(), rules.ReasonBadTag},
 		{"a nonexistent key slot", corrupted(func(b []byte) { b[wire.AtKey] = 2 }), rules.ReasonUnknownKey},
-		{"another cluster", with(beat, func(f *rules.Frame) { f.Cluster++ }), rules.ReasonBadCluster},
-		{"an earlier instance", with(beat, func(f *rules.Frame) { f.Instance-- }), rules.ReasonBadInstance},
-		{"another level", with(beat, func(f *rules.Frame) { f.Level++ }), rules.ReasonNotMember},
-		{"another group", with(beat, func(f *rules.Frame) { f.Group++ }), rules.ReasonNotMember},
-		{"another slot", with(beat, func(f *rules.Frame) { f.To = 2 }), rules.ReasonBadSlot},
+		{"another cluster", with(heartbeat, func(f *rules.Frame) { f.Cluster++ }), rules.ReasonBadCluster},
+		{"an earlier instance", with(heartbeat, func(f *rules.Frame) { f.Instance-- }), rules.ReasonBadInstance},
+		{"another level", with(heartbeat, func(f *rules.Frame) { f.Level++ }), rules.ReasonNotMember},
+		{"another group", with(heartbeat, func(f *rules.Frame) { f.Group++ }), rules.ReasonNotMember},
+		{"another slot", with(heartbeat, func(f *rules.Frame) { f.To = 2 }), rules.ReasonBadSlot},
 		{"a leadership transfer from a non-leader",
-			with(beat, func(f *rules.Frame) { f.Kind = rules.KindHandOver; f.Ballot++ }), rules.ReasonOldBallot},
-		{"an unsolicited heartbeat reply", with(echo, func(*rules.Frame) {}), rules.ReasonNotAsking},
-		{"an unsolicited promise", with(echo, func(f *rules.Frame) { f.Kind = rules.KindPromise }), rules.ReasonNotAsking},
-		{"a late probe reply", with(echo, func(f *rules.Frame) { f.Kind = rules.KindAnswer }), rules.ReasonStale},
-		{"a heartbeat reply from an empty slot", with(echo, func(f *rules.Frame) { f.From = 200 }), rules.ReasonBadSlot},
-		{"a heartbeat reply from a slot out of range", with(echo, func(f *rules.Frame) { f.From = 300 }), rules.ReasonBadSlot},
-		{"a heartbeat reply from another cluster", with(echo, func(f *rules.Frame) { f.Cluster++ }), rules.ReasonBadCluster},
-		{"a heartbeat reply from another group", with(echo, func(f *rules.Frame) { f.Group++ }), rules.ReasonNotMember},
-		{"a heartbeat reply to another slot", with(echo, func(f *rules.Frame) { f.To = 0 }), rules.ReasonBadSlot},
+			with(heartbeat, func(f *rules.Frame) { f.Kind = rules.KindHandOver; f.Ballot++ }), rules.ReasonOldBallot},
+		{"an unsolicited heartbeat reply", with(reply, func(*rules.Frame) {}), rules.ReasonNotAsking},
+		{"an unsolicited promise", with(reply, func(f *rules.Frame) { f.Kind = rules.KindPromise }), rules.ReasonNotAsking},
+		{"a late probe reply", with(reply, func(f *rules.Frame) { f.Kind = rules.KindAnswer }), rules.ReasonStale},
+		{"a heartbeat reply from an empty slot", with(reply, func(f *rules.Frame) { f.From = 200 }), rules.ReasonBadSlot},
+		{"a heartbeat reply from a slot out of range", with(reply, func(f *rules.Frame) { f.From = 300 }), rules.ReasonBadSlot},
+		{"a heartbeat reply from another cluster", with(reply, func(f *rules.Frame) { f.Cluster++ }), rules.ReasonBadCluster},
+		{"a heartbeat reply from another group", with(reply, func(f *rules.Frame) { f.Group++ }), rules.ReasonNotMember},
+		{"a heartbeat reply to another slot", with(reply, func(f *rules.Frame) { f.To = 0 }), rules.ReasonBadSlot},
 	}
 }
 
@@ -140,10 +140,10 @@ func TestSocketReplay(t *testing.T) {
 	g := udpGroup(t, 2, loopback4)
 	s, a := socketOf(g, 1), newClient(t, socketOf(g, 1))
 	g.Round = 1
-	o := g.Ask(rules.KindBeat, rules.Ask{Seq: 1, New: g.Everybody(), Old: g.Everybody(), Roster: g.Roster.Version(), Heard1: g.Everybody()})
+	o := g.Ask(rules.KindHeartbeat, rules.Ask{Seq: 1, New: g.Everybody(), Old: g.Everybody(), Roster: g.Roster.Version(), Heard1: g.Everybody()})
 	frame := wire.AppendFrame(nil, &o.Frame, planetest.Keys())
 	a.send(frame)
-	g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == 1 })
+	g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.HeartbeatRound == 1 })
 	if a.receive() == nil {
 		t.Fatal("no heartbeat reply")
 	}
@@ -158,7 +158,7 @@ func TestSocketReplay(t *testing.T) {
 func TestSocketHigherInstanceWakes(t *testing.T) {
 	g := udpGroup(t, 2, loopback4)
 	before := g.Register(1)
-	f := g.Ask(rules.KindBeat, rules.Ask{}).Frame
+	f := g.Ask(rules.KindHeartbeat, rules.Ask{}).Frame
 	f.Instance++
 	newClient(t, socketOf(g, 1)).send(wire.AppendFrame(nil, &f, planetest.Keys()))
 	wake, err := g.Planes[1].Wait(plane.Now().Add(planetest.Patience))
@@ -174,8 +174,8 @@ func TestSocketHigherInstanceWakes(t *testing.T) {
 func TestVacantSocketAnswersNothing(t *testing.T) {
 	g := udpGroup(t, 2, loopback4)
 	s, a := socketOf(g, 1), newClient(t, socketOf(g, 1))
-	must.Do(t, s.Apply(rules.Command{Kind: rules.CommandVacate}))
-	for n, kind := range []rules.Kind{rules.KindBeat, rules.KindPrepare, rules.KindProbe, rules.KindHandOver, rules.KindEcho} {
+	must.Do(t, s.Apply(rules.Operation{Kind: rules.OperationVacate}))
+	for n, kind := range []rules.Kind{rules.KindHeartbeat, rules.KindPrepare, rules.KindProbe, rules.KindHandOver, rules.KindReply} {
 		f := g.Ask(kind, rules.Ask{}).Frame
 		a.send(wire.AppendFrame(nil, &f, planetest.Keys()))
 		g.ServeUntil(1, "the frame", func(*rules.Register, *rules.Tally) bool { return s.Stats()[rules.ReasonNotMember] == uint64(n)+1 })
@@ -210,11 +210,11 @@ func TestSocketReportsSilenceOnce(t *testing.T) {
 	member := socketOf(g, 1)
 	for silence := range 3 {
 		g.Round++
-		o := g.Ask(rules.KindBeat, rules.Ask{Seq: 1, New: g.Everybody(), Old: g.Everybody(), Roster: g.Roster.Version()})
+		o := g.Ask(rules.KindHeartbeat, rules.Ask{Seq: 1, New: g.Everybody(), Old: g.Everybody(), Roster: g.Roster.Version()})
 		o.Frame.Ask.IntervalUS, o.Frame.Ask.Rounds = 2000, 5
 		g.Send(o)
-		wake := g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == g.Round })
-		beat := g.Register(1).BeatAt
+		wake := g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.HeartbeatRound == g.Round })
+		heartbeat := g.Register(1).HeartbeatAt
 		var err error
 		if wake == 0 {
 			var wakes plane.Wakes
@@ -224,37 +224,37 @@ func TestSocketReportsSilenceOnce(t *testing.T) {
 		if err != nil || wake != rules.WakeSilent {
 			t.Fatalf("silence %d: woken for %b, %v", silence, wake, err)
 		}
-		if after := plane.Now().Since(beat); after < 6e6 {
+		if after := plane.Now().Since(heartbeat); after < 6e6 {
 			t.Errorf("silence %d: reported after %v, want three intervals of 2ms", silence, after)
 		}
 		if wake, err := member.Wait(plane.Now().Add(10e6)); wake.Any() || err != nil {
 			t.Errorf("silence %d: reported twice: %b, %v", silence, wake, err)
 		}
 	}
-	must.Do(t, member.Apply(rules.Command{Kind: rules.CommandVacate}))
+	must.Do(t, member.Apply(rules.Operation{Kind: rules.OperationVacate}))
 	if at := member.kernel.SilentAt(); at != rules.MaxTime {
 		t.Errorf("a vacant register watches a leader until %d", at)
 	}
 }
 
-// TestSocketServesOverdueBeatsFirst checks that a node that was starved of CPU processes its queued heartbeats before
-// it declares the leader silent.
-func TestSocketServesOverdueBeatsFirst(t *testing.T) {
+// TestSocketServesOverdueHeartbeatsFirst checks that a node that was starved of CPU processes its queued heartbeats
+// before it declares the leader silent.
+func TestSocketServesOverdueHeartbeatsFirst(t *testing.T) {
 	g := udpGroup(t, 2, loopback4)
-	beat := func() {
+	heartbeat := func() {
 		g.Round++
-		o := g.Ask(rules.KindBeat, rules.Ask{Seq: 1, New: g.Everybody(), Old: g.Everybody(), Roster: g.Roster.Version()})
+		o := g.Ask(rules.KindHeartbeat, rules.Ask{Seq: 1, New: g.Everybody(), Old: g.Everybody(), Roster: g.Roster.Version()})
 		o.Frame.Ask.IntervalUS = 100e3
 		g.Send(o)
 	}
-	beat()
-	g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.BeatRound == g.Round })
+	heartbeat()
+	g.ServeUntil(1, "the heartbeat", func(r *rules.Register, _ *rules.Tally) bool { return r.HeartbeatRound == g.Round })
 	s := socketOf(g, 1)
-	s.registers[0].BeatAt -= rules.Time(3600e9) // an hour of starvation
-	beat()
+	s.registers[0].HeartbeatAt -= rules.Time(3600e9) // an hour of starvation
+	heartbeat()
 	wake, err := s.Wait(0)
-	if err != nil || wake[0]&rules.WakeSilent != 0 || s.registers[0].BeatRound != g.Round {
-		t.Errorf("woken for %b, %v, at round %d of %d", wake, err, s.registers[0].BeatRound, g.Round)
+	if err != nil || wake[0]&rules.WakeSilent != 0 || s.registers[0].HeartbeatRound != g.Round {
+		t.Errorf("woken for %b, %v, at round %d of %d", wake, err, s.registers[0].HeartbeatRound, g.Round)
 	}
 }
 
@@ -287,12 +287,12 @@ func TestSocketFlood(t *testing.T) {
 // change them.
 func FuzzSocketServe(f *testing.F) {
 	keys := planetest.Keys()
-	for _, frame := range []rules.Frame{planetest.Beat(), planetest.Echo()} {
+	for _, frame := range []rules.Frame{planetest.Heartbeat(), planetest.Reply()} {
 		f.Add(wire.AppendFrame(nil, &frame, keys), uint64(5e9), true)
 	}
-	for kind := rules.KindBeat; kind <= rules.KindHandOver; kind++ {
+	for kind := rules.KindHeartbeat; kind <= rules.KindHandOver; kind++ {
 		for _, to := range []uint16{1, 2, rules.ToAll} {
-			frame := planetest.Beat()
+			frame := planetest.Heartbeat()
 			frame.Cluster, frame.Instance, frame.Level, frame.Group, frame.From, frame.To = 1, 1, 0, 1, 0, to
 			frame.Kind, frame.Ballot, frame.Ask.Roster = kind, rules.NewBallot(0, 2, 0), 7
 			f.Add(wire.AppendFrame(nil, &frame, keys), uint64(5e9), true)
@@ -343,11 +343,11 @@ func fuzzRegisters() (*[rules.Places]rules.Register, *[rules.Levels]rules.Tally)
 	registers, tallies := new([rules.Places]rules.Register), new([rules.Levels]rules.Tally)
 	for p, slot := range map[rules.Place]uint16{0: 1, 2: 1, 3: rules.FirstSeat} {
 		r, t := &registers[p], &tallies[p.Level()]
-		rules.Apply(&rules.Command{Kind: rules.CommandJoin, Level: p.Level(), Seat: p.Seat(), Cluster: 1, Instance: 1, Group: 1, Slot: slot}, r, t)
-		rules.Apply(&rules.Command{Kind: rules.CommandHold, Rosters: [rules.HeldRosters]uint64{7}}, r, t)
-		r.State, r.Incarnation, r.Promised, r.BeatAt, r.IntervalUS, r.Rounds = rules.RegisterMember, 11, rules.NewBallot(0, 1, slot), 4e9, 1000, 5
+		rules.Apply(&rules.Operation{Kind: rules.OperationJoin, Level: p.Level(), Seat: p.Seat(), Cluster: 1, Instance: 1, Group: 1, Slot: slot}, r, t)
+		rules.Apply(&rules.Operation{Kind: rules.OperationHold, Rosters: [rules.HeldRosters]uint64{7}}, r, t)
+		r.State, r.Incarnation, r.Promised, r.HeartbeatAt, r.IntervalUS, r.Rounds = rules.RegisterMember, 11, rules.NewBallot(0, 1, slot), 4e9, 1000, 5
 		if p.Votes() {
-			rules.Apply(&rules.Command{Kind: rules.CommandAsk, Ballot: rules.NewBallot(0, 1, slot), Seq: 2, WindowNS: 1e9}, r, t)
+			rules.Apply(&rules.Operation{Kind: rules.OperationAsk, Ballot: rules.NewBallot(0, 1, slot), Seq: 2, WindowNS: 1e9}, r, t)
 			t.Members[0].Expected, t.Members[12].Expected = 10, 0x0123456789abcdef
 		}
 	}
@@ -356,7 +356,7 @@ func fuzzRegisters() (*[rules.Places]rules.Register, *[rules.Levels]rules.Tally)
 
 func changesRegister(why rules.Reason) bool {
 	switch why {
-	case rules.ReasonBeatTaken, rules.ReasonRosterMissing, rules.ReasonPromised, rules.ReasonOut:
+	case rules.ReasonHeartbeatTaken, rules.ReasonRosterMissing, rules.ReasonPromised, rules.ReasonOut:
 		return true
 	}
 	return false
@@ -364,7 +364,7 @@ func changesRegister(why rules.Reason) bool {
 
 func changesTally(why rules.Reason) bool {
 	switch why {
-	case rules.ReasonEchoTaken, rules.ReasonPromiseTaken, rules.ReasonAnswerTaken, rules.ReasonStranger:
+	case rules.ReasonReplyTaken, rules.ReasonPromiseTaken, rules.ReasonAnswerTaken, rules.ReasonStranger:
 		return true
 	}
 	return false
@@ -373,7 +373,7 @@ func changesTally(why rules.Reason) bool {
 func BenchmarkSocketServe(b *testing.B) {
 	keys := planetest.Keys()
 	registers, tallies := fuzzRegisters()
-	f := planetest.Beat()
+	f := planetest.Heartbeat()
 	f.Cluster, f.Instance, f.Group, f.From, f.To, f.Ballot, f.Ask.Roster = 1, 1, 1, 0, 1, rules.NewBallot(0, 2, 0), 7
 	buf := make([]byte, 0, wire.FrameLen)
 	b.ReportAllocs()
@@ -394,14 +394,14 @@ func BenchmarkSocketRound(b *testing.B) {
 	g := udpGroup(b, 2, loopback4)
 	b.ReportAllocs()
 	for b.Loop() {
-		g.Beat(rules.Ask{Seq: 1})
+		g.Heartbeat(rules.Ask{Seq: 1})
 		for _, i := range []int{1, 0} {
 			if _, err := g.Planes[i].Wait(0); err != nil {
 				b.Fatal(err)
 			}
 		}
 	}
-	if got := g.Planes[0].Stats()[rules.ReasonEchoTaken]; got != g.Round {
+	if got := g.Planes[0].Stats()[rules.ReasonReplyTaken]; got != g.Round {
 		b.Errorf("%d of %d rounds were answered", got, g.Round)
 	}
 }

@@ -45,7 +45,7 @@ func ParseFrame(b []byte, keys *Keys) (f rules.Frame, why rules.Reason) {
 	if binary.BigEndian.Uint32(b) != magic || b[AtVersion] != rules.WireVersion {
 		return f, rules.ReasonBadVersion
 	}
-	if kind := rules.Kind(b[AtKind]); kind < rules.KindBeat || kind > rules.KindHandOver {
+	if kind := rules.Kind(b[AtKind]); kind < rules.KindHeartbeat || kind > rules.KindHandOver {
 		return f, rules.ReasonBadKind
 	}
 	if !keys.Has(b[AtKey]) {
@@ -64,7 +64,7 @@ func Addressee(frame []byte) uint16 { return binary.BigEndian.Uint16(frame[AtTo:
 // IsAsk reports whether frames of this kind are requests, which carry an Ask. All other frames carry a Reply.
 func IsAsk(k rules.Kind) bool {
 	switch k {
-	case rules.KindBeat, rules.KindPrepare, rules.KindProbe, rules.KindHandOver:
+	case rules.KindHeartbeat, rules.KindPrepare, rules.KindProbe, rules.KindHandOver:
 		return true
 	}
 	return false
@@ -138,19 +138,19 @@ func (w *codec) frame(f *rules.Frame) {
 	number(w, &f.Round)
 	number(w, &f.Sent)
 	if IsAsk(f.Kind) {
-		w.ask(&f.Ask, f.Kind == rules.KindBeat)
+		w.ask(&f.Ask, f.Kind == rules.KindHeartbeat)
 	} else {
 		w.reply(&f.Reply)
 	}
 }
 
-func (w *codec) ask(a *rules.Ask, beat bool) {
+func (w *codec) ask(a *rules.Ask, heartbeat bool) {
 	number(w, &a.Seq)
 	number(w, &a.Committed)
 	number(w, &a.Digest)
 	number(w, &a.Roster)
 	number(w, &a.Epoch)
-	if beat {
+	if heartbeat {
 		number(w, &a.EpochDigest)
 	} else {
 		number(w, &a.Prior)
@@ -179,7 +179,7 @@ func (w *codec) reply(r *rules.Reply) {
 	number(w, &r.Committed)
 	number(w, &r.Roster)
 	number(w, &r.SilenceUS)
-	number(w, &r.AgentAgeMS)
+	number(w, &r.DaemonAgeMS)
 	number(w, &r.Health)
 	number(w, &r.WireMin)
 	number(w, &r.WireMax)

@@ -15,7 +15,7 @@ import (
 )
 
 // These vectors were computed with an independent implementation of SipHash-2-4 and HKDF. Each line has 32 bytes.
-const beatHex = `
+const heartbeatHex = `
 52434c310101000040c0a019ef545fe411223344556677880000000301020007
 ffff0000000000000001000000090007000000000000002a0000011f71fb04cb
 00000000000000050000000000000004feedfacecafebeef0000000000abcdef
@@ -26,7 +26,7 @@ ffff0000000000000001000000090007000000000000002a0000011f71fb04cb
 0000000000000004000000000000000000000000000000000000000000000000
 0000000000000008000000000000000000000000000000000000000000000000`
 
-const echoHex = `
+const replyHex = `
 52434c3101020100630132b6c29d6f5f1122334455667788000000030102000c
 00070100000000000001000000090007000000000000002a0000011f71fb04cb
 0123456789abcdef000100000009000700010000000900070000000000000005
@@ -51,8 +51,8 @@ var vectors = []struct {
 	key   uint8
 	hex   string
 }{
-	{"beat", planetest.Beat, 0, beatHex},
-	{"echo", planetest.Echo, 1, echoHex},
+	{"beat", planetest.Heartbeat, 0, heartbeatHex},
+	{"echo", planetest.Reply, 1, replyHex},
 }
 
 func TestFrameVectors(t *testing.T) {
@@ -99,7 +99,7 @@ func drawFrame(t *rapid.T) rules.Frame {
 	u16 := func(name string) uint16 { return rapid.Uint16().Draw(t, name) }
 	u8 := func(name string) uint8 { return rapid.Uint8().Draw(t, name) }
 	f := rules.Frame{
-		Kind:  rules.Kind(rapid.Uint8Range(uint8(rules.KindBeat), uint8(rules.KindHandOver)).Draw(t, "kind")),
+		Kind:  rules.Kind(rapid.Uint8Range(uint8(rules.KindHeartbeat), uint8(rules.KindHandOver)).Draw(t, "kind")),
 		Level: u8("level"), Flags: rules.Flags(u8("flags")),
 		Key:     rapid.Uint8Range(0, wire.KeySlots-1).Draw(t, "key"),
 		Cluster: u64("cluster"), Instance: u32("instance"), Group: u16("group"), From: u16("from"), To: u16("to"),
@@ -112,7 +112,7 @@ func drawFrame(t *rapid.T) rules.Frame {
 			New: drawBitmap(t, "new"), Old: drawBitmap(t, "old"), Heard1: drawBitmap(t, "heard1"),
 			Heard2: drawBitmap(t, "heard2"), Stale: drawBitmap(t, "stale"),
 		}
-		if f.Kind == rules.KindBeat {
+		if f.Kind == rules.KindHeartbeat {
 			f.Ask.EpochDigest = u64("epoch digest")
 		} else {
 			f.Ask.Prior = rules.Ballot(u64("prior"))
@@ -125,7 +125,7 @@ func drawFrame(t *rapid.T) rules.Frame {
 			Ballot: rules.Ballot(u64("accepted ballot")), Seq: u64("accepted seq"), Digest: u64("accepted digest"), Roster: u64("accepted roster"),
 			New: drawBitmap(t, "accepted new"), Old: drawBitmap(t, "accepted old"),
 		},
-		Committed: u64("committed"), Roster: u64("roster"), SilenceUS: u32("silence"), AgentAgeMS: u32("age"), Health: u16("health"),
+		Committed: u64("committed"), Roster: u64("roster"), SilenceUS: u32("silence"), DaemonAgeMS: u32("age"), Health: u16("health"),
 		WireMin: u8("min"), WireMax: u8("max"),
 		Keys: rules.KeyIDs{u32("key id"), u32("key id")},
 		Below: rules.Report{
@@ -183,7 +183,7 @@ func TestEveryBitIsSigned(t *testing.T) {
 }
 
 func TestFrameOfWrongLengthIsRejected(t *testing.T) {
-	f, keys := planetest.Beat(), planetest.Keys()
+	f, keys := planetest.Heartbeat(), planetest.Keys()
 	good := wire.AppendFrame(nil, &f, keys)
 	long := append(good[:wire.FrameLen:wire.FrameLen], make([]byte, 2*wire.FrameLen)...)
 	for n := range len(long) {
@@ -198,7 +198,7 @@ func TestFrameOfWrongLengthIsRejected(t *testing.T) {
 }
 
 func TestFirstFailedCheckIsReported(t *testing.T) {
-	f, keys := planetest.Beat(), planetest.Keys()
+	f, keys := planetest.Heartbeat(), planetest.Keys()
 	b := wire.AppendFrame(nil, &f, keys)
 	b[wire.AtTag] ^= 1
 	for _, step := range []struct {
@@ -219,7 +219,7 @@ func TestFirstFailedCheckIsReported(t *testing.T) {
 }
 
 func TestReservedBytesAreIgnored(t *testing.T) {
-	ask, reply, keys := planetest.Beat(), planetest.Echo(), planetest.Keys()
+	ask, reply, keys := planetest.Heartbeat(), planetest.Reply(), planetest.Keys()
 	for _, c := range []struct {
 		frame rules.Frame
 		zero  [][2]int // the start and end offsets of reserved bytes
@@ -280,7 +280,7 @@ func FuzzParseFrame(f *testing.F) {
 }
 
 func BenchmarkAppendFrame(b *testing.B) {
-	f, keys := planetest.Beat(), planetest.Keys()
+	f, keys := planetest.Heartbeat(), planetest.Keys()
 	buf := make([]byte, 0, wire.FrameLen)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -289,7 +289,7 @@ func BenchmarkAppendFrame(b *testing.B) {
 }
 
 func BenchmarkParseFrame(b *testing.B) {
-	f, keys := planetest.Echo(), planetest.Keys()
+	f, keys := planetest.Reply(), planetest.Keys()
 	frame := wire.AppendFrame(nil, &f, keys)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -302,7 +302,7 @@ func BenchmarkParseFrame(b *testing.B) {
 // FuzzCutPadding checks that CutPadding loses no byte, and accepts padding only behind a ping or its reply.
 func FuzzCutPadding(f *testing.F) {
 	keys := planetest.Keys()
-	for _, frame := range []rules.Frame{rules.NewPing(1, 0, 2, 3), {Kind: rules.KindProbe}, {Kind: rules.KindBeat, Flags: rules.FlagPing}} {
+	for _, frame := range []rules.Frame{rules.NewPing(1, 0, 2, 3), {Kind: rules.KindProbe}, {Kind: rules.KindHeartbeat, Flags: rules.FlagPing}} {
 		for _, length := range []int{wire.FrameLen, wire.FrameLen + 1, wire.PaddedLenMax, wire.PaddedLenMax + 1} {
 			f.Add(append(wire.AppendFrame(nil, &frame, keys), make([]byte, length-wire.FrameLen)...))
 		}

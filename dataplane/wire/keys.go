@@ -110,9 +110,9 @@ func (e *KeySignsError) Error() string {
 
 func (e *KeySignsError) Unwrap() error { return ErrKeySigns }
 
-// Command returns the command that records the keys in the register at p.
-func (k *Keys) Command(p rules.Place) rules.Command {
-	return rules.Command{Kind: rules.CommandKeys, Level: p.Level(), Seat: p.Seat(), Keys: k.IDs, Key: k.First, Newest: k.Newest}
+// Operation returns the operation that records the keys in the register at p.
+func (k *Keys) Operation(p rules.Place) rules.Operation {
+	return rules.Operation{Kind: rules.OperationKeys, Level: p.Level(), Seat: p.Seat(), Keys: k.IDs, Key: k.First, Newest: k.Newest}
 }
 
 // Seal signs an encoded frame with the key in the frame's key slot.

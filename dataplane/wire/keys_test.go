@@ -84,7 +84,7 @@ func TestKeyRotation(t *testing.T) {
 		{"a node with the old key rejects the new key", newOnly, 1, oldOnly, rules.ReasonUnknownKey},
 		{"a key in the wrong slot is rejected", another, 1, both, rules.ReasonBadTag},
 	} {
-		frame := planetest.Beat()
+		frame := planetest.Heartbeat()
 		frame.Key = c.key
 		if _, why := wire.ParseFrame(wire.AppendFrame(nil, &frame, c.signer), c.receiver); why != c.want {
 			t.Errorf("%s: %v, want %v", c.name, why, c.want)
@@ -95,7 +95,7 @@ func TestKeyRotation(t *testing.T) {
 // TestEmptyKeySlotIsRejected checks that a frame that is signed with an all-zero key does not match an empty slot.
 func TestEmptyKeySlotIsRejected(t *testing.T) {
 	keys := &wire.Keys{Slots: [wire.KeySlots][16]byte{planetest.Keys().Slots[0]}}
-	frame := planetest.Beat()
+	frame := planetest.Heartbeat()
 	frame.Key = 1
 	forged := wire.AppendFrame(nil, &frame, &wire.Keys{})
 	for slot := 1; slot < 256; slot++ {

@@ -211,7 +211,7 @@ func (i *injector) captureHeartbeat() []byte {
 		if len(p.Data) != udp+wire.FrameLen || !bytes.Equal(p.Data[:6], i.to.MAC) {
 			return
 		}
-		if f, why := wire.ParseFrame(p.Data[udp:], i.keys); why == rules.ReasonNone && f.Kind == rules.KindBeat {
+		if f, why := wire.ParseFrame(p.Data[udp:], i.keys); why == rules.ReasonNone && f.Kind == rules.KindHeartbeat {
 			once.Do(func() { caught <- bytes.Clone(p.Data) })
 		}
 	})
@@ -294,7 +294,7 @@ func badFrames(t T, r *rig) {
 		{"another group", with(func(f *rules.Frame) { f.Group++ }), rules.ReasonNotMember},
 		{"another slot", with(func(f *rules.Frame) { f.To = i.other.Slot }), rules.ReasonBadSlot},
 		{"another host's address", i.packet(good, third.IPv4.As4()), rules.ReasonBadDestination},
-		{"unsolicited reply", with(func(f *rules.Frame) { f.Kind = rules.KindEcho }), rules.ReasonNotAsking},
+		{"unsolicited reply", with(func(f *rules.Frame) { f.Kind = rules.KindReply }), rules.ReasonNotAsking},
 		{"replayed", replayed, rules.ReasonOldRound},
 		{"VLAN tag", tagged, rules.ReasonVLANTagged},
 	} {

@@ -37,8 +37,8 @@ func (r *rig) checkNoRemovals(after rules.Time) {
 	}
 }
 
-// TestAgentStopKeepsNode checks that a node whose daemon is suspended becomes stale but is not removed.
-func TestAgentStopKeepsNode(t *testing.T) { retryOnStall(testAgentStopKeepsNode)(t) }
+// TestDaemonStopKeepsNode checks that a node whose daemon is suspended becomes stale but is not removed.
+func TestDaemonStopKeepsNode(t *testing.T) { retryOnStall(testAgentStopKeepsNode)(t) }
 
 func testAgentStopKeepsNode(t T) {
 	t.Parallel()
@@ -128,9 +128,9 @@ func TestKernelSendsHeartbeats(t *testing.T) {
 	}
 }
 
-// TestLeaderAgentStoppedInACrash checks that a suspended leader daemon does not block a removal. Another node must take
-// over and remove only the crashed node, and the old leader must follow it when its daemon resumes.
-func TestLeaderAgentStoppedInACrash(t *testing.T) { retryOnStall(testLeaderAgentStoppedInACrash)(t) }
+// TestLeaderDaemonStoppedInACrash checks that a suspended leader daemon does not block a removal. Another node must
+// take over and remove only the crashed node, and the old leader must follow it when its daemon resumes.
+func TestLeaderDaemonStoppedInACrash(t *testing.T) { retryOnStall(testLeaderAgentStoppedInACrash)(t) }
 
 func testLeaderAgentStoppedInACrash(t T) {
 	r := sharedCluster(t)
@@ -151,9 +151,9 @@ func testLeaderAgentStoppedInACrash(t T) {
 	r.reboot(victim)
 }
 
-// TestLeaderAgentStopMovesLeadership checks that a leader whose daemon is suspended beyond the grace period loses
+// TestLeaderDaemonStopMovesLeadership checks that a leader whose daemon is suspended beyond the grace period loses
 // leadership, and that no node is removed.
-func TestLeaderAgentStopMovesLeadership(t *testing.T) {
+func TestLeaderDaemonStopMovesLeadership(t *testing.T) {
 	retryOnStall(testLeaderAgentStopMovesLeadership)(t)
 }
 
@@ -179,9 +179,9 @@ func testLeaderAgentStopMovesLeadership(t T) {
 	r.checkNoRemovals(began)
 }
 
-// TestAgentRestartAdopts checks that a killed and restarted daemon adopts its pinned state, even at an interval of 1
+// TestDaemonRestartAdopts checks that a killed and restarted daemon adopts its pinned state, even at an interval of 1
 // ms. No node may be removed or get a new incarnation.
-func TestAgentRestartAdopts(t *testing.T) {
+func TestDaemonRestartAdopts(t *testing.T) {
 	for name, start := range map[string]func(T) *rig{
 		"10ms": sharedCluster,
 		"1ms":  func(t T) *rig { return startCluster(t, cluster.Options{Nodes: 5, Interval: time.Millisecond}) },

@@ -41,7 +41,7 @@ func testFloodIsOnlyCounted(t T) {
 // accepted returns the number of regular frames that the target accepted during a flood.
 func accepted(r *flood.Result) (n uint64) {
 	for _, reason := range []rules.Reason{
-		rules.ReasonBeatTaken, rules.ReasonEchoTaken, rules.ReasonPromised, rules.ReasonPromiseTaken,
+		rules.ReasonHeartbeatTaken, rules.ReasonReplyTaken, rules.ReasonPromised, rules.ReasonPromiseTaken,
 		rules.ReasonProbeAnswered, rules.ReasonAnswerTaken, rules.ReasonHandOverTaken,
 	} {
 		n += r.Counted[reason.String()]

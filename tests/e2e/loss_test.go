@@ -47,7 +47,7 @@ func (r *rig) lossKeepsNode() {
 	began, victim := plane.Now(), r.members(1)[0]
 	relayed := func() (n uint64) {
 		for _, counted := range r.frameCounts() {
-			n += counted[rules.ReasonRelayedEcho.String()]
+			n += counted[rules.ReasonRelayedReply.String()]
 		}
 		return n
 	}

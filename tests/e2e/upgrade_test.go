@@ -111,8 +111,8 @@ func TestUpgradeWithAbsentHeads(t *testing.T) {
 	}
 }
 
-// TestOldReleaseIsRefused starts a node of release 0.6 in a current cluster. The node must stay out, and its status must
-// name the remedy.
+// TestOldReleaseIsRefused starts a node of release 0.6 in a current cluster. The node must stay out, and its status
+// must name the remedy.
 func TestOldReleaseIsRefused(t *testing.T) {
 	must.Suite(t, "upgrade")
 	r := startWithOldNodes(t, "n04")

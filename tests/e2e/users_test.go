@@ -72,7 +72,7 @@ func awaitUnlockedHeartbeats(ctx context.Context, shared *rules.Register) error 
 		plane.ReadRegister(&last, shared)
 		if now := atomic.LoadUint32(&shared.Version); now != version {
 			version, first = now, last
-		} else if last.BeatRound >= first.BeatRound+10 && last.LeaseUntil > first.LeaseUntil {
+		} else if last.HeartbeatRound >= first.HeartbeatRound+10 && last.LeaseUntil > first.LeaseUntil {
 			return nil
 		}
 	}

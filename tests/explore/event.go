@@ -17,7 +17,7 @@ const (
 	Read                  // A message reaches a daemon.
 	Step                  // A daemon that was woken steps.
 	Tick                  // One interval passes at a host, its daemon steps, and its heartbeats are sent.
-	Beat                  // One interval passes at a host, and its heartbeats are sent.
+	Heartbeat             // One interval passes at a host, and its heartbeats are sent.
 	Sleep                 // A long time passes at a host, and its daemon steps.
 	Leave                 // An operator tells a node to leave.
 	Rejoin                // An operator tells a node to rejoin.
@@ -63,7 +63,7 @@ func (w *World) Events(to []Event) []Event {
 		for _, k := range h.Enabled() {
 			// Leave is excluded too, because a host that announces its leave has given up its lease, regardless of its
 			// clock.
-			alone := k == Tick || k == Beat || k == Sleep || k == Leave
+			alone := k == Tick || k == Heartbeat || k == Sleep || k == Leave
 			if !alone || !w.lockstep {
 				to = append(to, Event{Kind: k, At: i})
 			}
@@ -99,8 +99,8 @@ func (h *host) Enabled() []Kind {
 	if h.leadsOrCampaigns() {
 		l = append(l, Tick)
 	}
-	if h.beating() {
-		l = append(l, Beat)
+	if h.heartbeating() {
+		l = append(l, Heartbeat)
 	}
 	if h.user.CanSubmit() || h.migration.commandsLeft > 0 {
 		l = append(l, VMCommand)
@@ -114,10 +114,10 @@ func (h *host) Enabled() []Kind {
 	return l
 }
 
-// beating reports whether the host sends periodic heartbeats at any level.
-func (h *host) beating() bool {
+// heartbeating reports whether the host sends periodic heartbeats at any level.
+func (h *host) heartbeating() bool {
 	for level := range h.levels {
-		if h.levels[level].asking.Beating != 0 {
+		if h.levels[level].asking.Heartbeating != 0 {
 			return true
 		}
 	}
@@ -196,7 +196,7 @@ func (w *World) apply(k Kind, i int) {
 		h.clock = h.clock.Add(interval)
 		w.step(h, protocol.HostInput{})
 		w.sendHeartbeats(h)
-	case Beat:
+	case Heartbeat:
 		h.clock = h.clock.Add(interval)
 		w.sendHeartbeats(h)
 	case Sleep:
@@ -204,9 +204,9 @@ func (w *World) apply(k Kind, i int) {
 		w.step(h, protocol.HostInput{})
 		w.sendHeartbeats(h)
 	case Leave:
-		w.step(h, protocol.HostInput{Order: protocol.OrderLeave})
+		w.step(h, protocol.HostInput{Command: protocol.CommandLeave})
 	case Rejoin:
-		w.step(h, protocol.HostInput{Order: protocol.OrderJoin})
+		w.step(h, protocol.HostInput{Command: protocol.CommandJoin})
 	case VMCommand:
 		w.giveVMCommand(h)
 	case Crash:
@@ -231,7 +231,7 @@ func (w *World) apply(k Kind, i int) {
 // levels pass on its epoch and lease.
 func (w *World) sendHeartbeats(h *host) {
 	for level := int(w.top); level >= 0; level-- {
-		actor{w, h}.Beat(uint8(level))
+		actor{w, h}.Heartbeat(uint8(level))
 	}
 }
 

@@ -127,14 +127,14 @@ func TestDigestCoversHostState(t *testing.T) {
 	for what, change := range map[string]func(h *host){
 		"promise":    func(h *host) { h.reg(0).Promised++ },
 		"accepted":   func(h *host) { h.reg(0).Accepted.Seq++ },
-		"last reply": func(h *host) { h.levels[0].members[1].EchoAt++ },
+		"last reply": func(h *host) { h.levels[0].members[1].ReplyAt++ },
 		"vote":       func(h *host) { h.levels[0].asking.Votes.Set(5) },
 		"wake":       func(h *host) { h.wakes[0]++ },
 		"record":     func(h *host) { h.record.Epoch++ },
 		"lease":      func(h *host) { h.reg(0).LeaseUntil++ },
 		"node": func(h *host) {
 			h.daemon.Step(h.clock, protocol.HostInput{
-				Registers: &[rules.Places]rules.Register{*h.reg(0)}, Tallies: new([rules.Levels]*rules.Tally), Order: protocol.OrderLeave,
+				Registers: &[rules.Places]rules.Register{*h.reg(0)}, Tallies: new([rules.Levels]*rules.Tally), Command: protocol.CommandLeave,
 			})
 		},
 	} {

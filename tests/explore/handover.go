@@ -37,16 +37,16 @@ func (w *World) advanceHandover(h *host, fails bool) {
 	if m == nil {
 		return
 	}
-	report := func(kind virtual.OrderKind, to string) {
-		w.sendMigrationCommand(h, &virtual.Order{Kind: kind, Names: c.MachineName(m), Host: m.Host, To: to, Version: m.Since})
+	report := func(kind virtual.CommandKind, to string) {
+		w.sendMigrationCommand(h, &virtual.Command{Kind: kind, Names: c.MachineName(m), Host: m.Host, To: to, Version: m.Since})
 	}
 	switch action := state.copy.Action(name, h.runs); {
 	case state.copy.Source:
 		if fails && m.Host == name && action == virtual.KeepCopy {
-			report(virtual.OrderStay, "")
+			report(virtual.CommandStay, "")
 		}
 	case action == virtual.KeepCopy:
-		report(virtual.OrderMoved, name)
+		report(virtual.CommandMoved, name)
 	case action == virtual.ResumeCopy && fails && m.IsHandedOver(state.copy.Migration):
 		state.copy, state.returned = vms.Copy{}, m.Since
 	case action == virtual.ResumeCopy:
@@ -54,9 +54,9 @@ func (w *World) advanceHandover(h *host, fails bool) {
 		w.resumeCopy(h)
 	case state.copy.Machine != 0:
 	case state.returned == m.Since:
-		report(virtual.OrderMoved, "")
+		report(virtual.CommandMoved, "")
 	case state.taken == m.Since:
-		report(virtual.OrderStay, "")
+		report(virtual.CommandStay, "")
 	default:
 		w.transfer(h, m)
 	}

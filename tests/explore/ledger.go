@@ -198,8 +198,8 @@ func (l *ledger) decide(p *proposal, roster *rules.Roster) {
 	if p.level == 0 {
 		return
 	}
-	for i := range roster.Seats {
-		s := &roster.Seats[i]
+	for i := range roster.Entries {
+		s := &roster.Entries[i]
 		if s.Slot >= rules.FirstSeat || !p.New.Has(s.Slot) || s.Below.Term() != 0 {
 			continue
 		}
@@ -463,7 +463,7 @@ func (w *World) vote(h *host, r *rules.Register) observation {
 // checkReply checks that a tally counts a reply only from the incarnation that the roster lists for the slot.
 func (w *World) checkReply(h *host, f *rules.Frame, reason rules.Reason) {
 	switch reason {
-	case rules.ReasonEchoTaken, rules.ReasonPromiseTaken, rules.ReasonAnswerTaken:
+	case rules.ReasonReplyTaken, rules.ReasonPromiseTaken, rules.ReasonAnswerTaken:
 		if expected := h.levels[f.Level].members[index(f.From)].Expected; f.Reply.Incarnation != expected {
 			w.observe(violationOf(h, "votes", "n%d counts incarnation %x in slot %d, but its roster lists %x",
 				h.id, f.Reply.Incarnation, f.From, expected))
@@ -501,7 +501,7 @@ func (w *World) giveVMCommand(h *host) {
 		w.requestMigration(h)
 		return
 	}
-	o, cluster := h.user.Order(h.id)
+	o, cluster := h.user.SubmitCommand(h.id)
 	w.tracef(h, "  %s %s", o.Kind, cluster)
 	w.observe(observation{kind: observedCommand, host: h.id, virtualCluster: cluster})
 	w.step(h, protocol.HostInput{Virtual: &o})

@@ -54,7 +54,7 @@ func (w *World) completeMigration(h *host) {
 	}
 	c, m := h.outgoingVM()
 	h.migration.pending, h.migration.stopped = 0, m.Since
-	w.sendMigrationCommand(h, &virtual.Order{Kind: virtual.OrderMoved, Names: c.MachineName(m), Host: h.peer.Name, Version: m.Since})
+	w.sendMigrationCommand(h, &virtual.Command{Kind: virtual.CommandMoved, Names: c.MachineName(m), Host: h.peer.Name, Version: m.Since})
 }
 
 // requestMigration makes a host's user request the migration of the first VM to the next host.
@@ -65,16 +65,16 @@ func (w *World) requestMigration(h *host) {
 	}
 	c := &h.runs.Clusters[0]
 	if m := &c.Machines[0]; m.Host != "" {
-		w.sendMigrationCommand(h, &virtual.Order{
-			Kind: virtual.OrderMove, Names: c.MachineName(m), To: w.hosts[(hostIndex(m.Host)+1)%len(w.hosts)].peer.Name,
+		w.sendMigrationCommand(h, &virtual.Command{
+			Kind: virtual.CommandMove, Names: c.MachineName(m), To: w.hosts[(hostIndex(m.Host)+1)%len(w.hosts)].peer.Name,
 		})
 	}
 }
 
-func (w *World) sendMigrationCommand(h *host, o *virtual.Order) {
+func (w *World) sendMigrationCommand(h *host, o *virtual.Command) {
 	w.tracef(h, "  %s %s %s", o.Kind, o.Names, o.To)
 	h.migration.lastID++
-	w.step(h, protocol.HostInput{Virtual: &protocol.VirtualOrder{ID: migrationBit | uint64(h.id)<<32 | h.migration.lastID, Order: o}})
+	w.step(h, protocol.HostInput{Virtual: &protocol.VirtualCommand{ID: migrationBit | uint64(h.id)<<32 | h.migration.lastID, Command: o}})
 }
 
 // running returns the VMs on a host that can reach the network. It excludes a VM that the host has stopped for a

@@ -263,7 +263,7 @@ func lateAndNewCommand() *World {
 	made := w.hosts[2].publishedEpoch.number + 1
 	w.apply(VMCommand, 2)
 	w.runUntil(func() bool { // Drop the first confirmation, so that the command is sent again.
-		w.packets = slices.DeleteFunc(w.packets, func(p packet) bool { return p.isMessage(protocol.MessageOrdered) })
+		w.packets = slices.DeleteFunc(w.packets, func(p packet) bool { return p.isMessage(protocol.MessageCommandResult) })
 		return slices.ContainsFunc(w.packets, func(p packet) bool { return p.isMessage(protocol.MessageVirtual) && p.message.Epoch == made })
 	})
 	copies := w.takeMessages()
@@ -470,7 +470,7 @@ func newRoot(what Kind) *World {
 		w.apply(Crash, 0)
 	}
 	w.runUntil(func() bool {
-		return w.hosts[1].levels[1].asking.Beating != 0 || w.hosts[2].levels[1].asking.Beating != 0
+		return w.hosts[1].levels[1].asking.Heartbeating != 0 || w.hosts[2].levels[1].asking.Heartbeating != 0
 	}, 0)
 	return w
 }
@@ -546,7 +546,7 @@ func rebootedRoot() *World {
 // leader returns the host that leads a group of level 0.
 func (w *World) leader(group uint16) int {
 	for _, h := range w.hostsIn(group) {
-		if h.levels[0].asking.Beating != 0 {
+		if h.levels[0].asking.Heartbeating != 0 {
 			return h.id
 		}
 	}

@@ -477,7 +477,7 @@ func withVMCommand(l Limits) Limits {
 // lazyDaemons is like allEvents, but woken daemons may delay their steps while their kernels keep sending heartbeats.
 func lazyDaemons() Limits {
 	l := allEvents()
-	l[Step], l[Beat] = Unlimited, 2
+	l[Step], l[Heartbeat] = Unlimited, 2
 	return l
 }
 

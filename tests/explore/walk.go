@@ -7,7 +7,7 @@ import (
 
 // weights holds the relative probability with which a walk chooses each enabled kind of event.
 var weights = [numKinds]int{
-	Deliver: 400, Read: 200, Step: 150, Tick: 60, Beat: 30, Sleep: 12, Leave: 3, Rejoin: 3, Crash: 3, Boot: 30, Restart: 4, VMCommand: 40,
+	Deliver: 400, Read: 200, Step: 150, Tick: 60, Heartbeat: 30, Sleep: 12, Leave: 3, Rejoin: 3, Crash: 3, Boot: 30, Restart: 4, VMCommand: 40,
 	advanceAll: 60, cut: 2, heal: 10, finishMigration: 1, failHandover: 1,
 }
 

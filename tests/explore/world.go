@@ -197,7 +197,7 @@ func (w *World) start(h *host) {
 	c := protocol.HostConfig{Top: w.top, Held: h.held}
 	c.Config = protocol.Config{
 		Cluster: "explore", ClusterID: cluster, Self: h.peer, Group: h.group, Interval: interval, Rounds: w.rounds,
-		FoundWait: foundWait, AgentGrace: forever, Founders: w.founders, Record: h.record, VirtualHosts: w.offers,
+		FoundWait: foundWait, DaemonGrace: forever, Founders: w.founders, Record: h.record, VirtualHosts: w.offers,
 	}
 	if w.ledger.localDisks {
 		c.VirtualLocalDisks, c.VirtualGrace = true, forever
@@ -234,7 +234,7 @@ func (w *World) step(h *host, in protocol.HostInput) {
 	var tallies [rules.Levels]*rules.Tally
 	for p := range h.numRegisters() {
 		r := h.reg(p)
-		r.AgentAt, r.Health = h.clock, rules.DaemonHealth(h.daemon.Health(), 0)
+		r.DaemonAt, r.Health = h.clock, rules.DaemonHealth(h.daemon.Health(), 0)
 		regs[p] = *r
 	}
 	for level := range h.levels {
@@ -357,7 +357,7 @@ func (a actor) Served(level uint8, _ bool) {
 }
 
 func (a actor) ObserveRequest(o *rules.Outgoing) {
-	if o.Frame.Kind != rules.KindBeat {
+	if o.Frame.Kind != rules.KindHeartbeat {
 		a.sent = a.clock
 	}
 }
@@ -371,9 +371,9 @@ func (a actor) SendFrame(f rules.Frame, to rules.Bitmap) {
 	}
 }
 
-func (a actor) Beat(level uint8) {
-	if a.levels[level].asking.Beating != 0 {
-		world.Beat(a, level, false) // Skip retries, which are equivalent to duplicates for agreement.
+func (a actor) Heartbeat(level uint8) {
+	if a.levels[level].asking.Heartbeating != 0 {
+		world.Heartbeat(a, level, false) // Skip retries, which are equivalent to duplicates for agreement.
 	}
 }
 
@@ -387,8 +387,8 @@ func (a actor) Route(level uint8, r *rules.Roster) {
 	for i := range routes {
 		routes[i] = -1
 	}
-	for i := range r.Seats {
-		routes[index(r.Seats[i].Slot)] = int8(hostIndex(r.Seats[i].Name))
+	for i := range r.Entries {
+		routes[index(r.Entries[i].Slot)] = int8(hostIndex(r.Entries[i].Name))
 	}
 }
 

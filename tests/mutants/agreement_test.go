@@ -74,8 +74,8 @@ var agreementMutants = []mutant{
 	{
 		name: "a register accepts heartbeats below its promised ballot",
 		patches: []patch{{"rules/register.go",
-			"	if f.Ballot < r.Promised {\n		r.reply(now, f, KindEcho)",
-			"	if f.Ballot < r.Accepted.Ballot {\n		r.reply(now, f, KindEcho)"}},
+			"	if f.Ballot < r.Promised {\n		r.reply(now, f, KindReply)",
+			"	if f.Ballot < r.Accepted.Ballot {\n		r.reply(now, f, KindReply)"}},
 		check: "walks", breaks: "G9", seeds: "2000",
 	},
 	{
@@ -95,8 +95,8 @@ var agreementMutants = []mutant{
 	{
 		name: "a register accepts heartbeats of an old generation",
 		patches: []patch{{"rules/register.go",
-			"	if f.Ballot < r.Promised {\n		r.reply(now, f, KindEcho)",
-			"	if f.Ballot<<16 < r.Promised<<16 {\n		r.reply(now, f, KindEcho)"}},
+			"	if f.Ballot < r.Promised {\n		r.reply(now, f, KindReply)",
+			"	if f.Ballot<<16 < r.Promised<<16 {\n		r.reply(now, f, KindReply)"}},
 		check: "group-walks", breaks: "G9", seeds: "2000",
 	},
 	{

@@ -152,7 +152,7 @@ var bootstrapMutants = []mutant{
 		name: "a founder keeps its vote for its own failed proposal",
 		patches: []patch{
 			{"internal/bootstrap/propose.go",
-				"return n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Proposer == n.Config().Self.Name })",
+				"return n.Record().DropVotes(func(v *record.BootstrapVote) bool { return v.Proposer == n.Config().Self.Name })",
 				"return false"},
 			{"internal/bootstrap/bootstrap.go",
 				"\tif f.WithdrawProposal(n) {\n",
@@ -199,7 +199,7 @@ var bootstrapMutants = []mutant{
 	},
 	{
 		name:    "the rounds before a first view is decided count against its members",
-		patches: []patch{{"rules/command.go", "if t.starting() &&", "if false &&"}},
+		patches: []patch{{"rules/operation.go", "if t.starting() &&", "if false &&"}},
 		check:   "../control/rules TestLateFirstViewGivesMembersKRounds", breaks: "the silent member has failed: true",
 	},
 	{

@@ -16,7 +16,7 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "a member that the old leader reported fails although it answered the candidate",
-		patches: []patch{{"internal/member/succession.go", "h.EchoAt == 0 && h.AnswerAt <= n.Reg.BeatAt", "h != nil"}},
+		patches: []patch{{"internal/member/succession.go", "h.ReplyAt == 0 && h.AnswerAt <= n.Reg.HeartbeatAt", "h != nil"}},
 		check:   "../control/internal/leader TestAnswerClearsAccusation", breaks: "at the election",
 	},
 	{
@@ -60,10 +60,10 @@ var detectionMutants = []mutant{
 	},
 	{
 		name: "the kernel removes a stale member whose daemon has resumed",
-		patches: []patch{{"rules/command.go",
+		patches: []patch{{"rules/operation.go",
 			"<= c.Beats.GraceNS {",
 			"<= c.Beats.GraceNS && c.Kind == 0 {"}},
-		check: "../control/rules TestBeatCommandIgnoredIfDaemonReturned", breaks: "daemon silent for 2000 ms: command ignored = false",
+		check: "../control/rules TestHeartbeatOperationIgnoredIfDaemonReturned", breaks: "daemon silent for 2000 ms: command ignored = false",
 	},
 	{
 		name: "a late join request of an earlier incarnation removes a member",
@@ -75,7 +75,7 @@ var detectionMutants = []mutant{
 	{
 		name: "missed probes from two separate silences are added up",
 		patches: []patch{{"internal/election/follower.go",
-			"if !f.Active || f.Since != n.Reg.BeatAt {",
+			"if !f.Active || f.Since != n.Reg.HeartbeatAt {",
 			"if !f.Active || f.Leader != n.Reg.Leader() {"}},
 		check: "sim TestProbesOfEarlierSilenceAreNoEvidence", breaks: "G5",
 	},
@@ -100,12 +100,12 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "the kernel removes a member that has answered a probe since the daemon decided",
-		patches: []patch{{"rules/command.go", "c.Since.Before(h.AnswerAt) || ", ""}},
-		check:   "../control/rules TestBeatCommandIgnoredIfMemberReplied", breaks: "answered a probe after the decision: asks",
+		patches: []patch{{"rules/operation.go", "c.Since.Before(h.AnswerAt) || ", ""}},
+		check:   "../control/rules TestHeartbeatOperationIgnoredIfMemberReplied", breaks: "answered a probe after the decision: asks",
 	},
 	{
 		name:    "the tally forgets the replies to a prepare when the next phase starts",
-		patches: []patch{{"rules/command.go", "		if sameBallot {\n", "		if false {\n"}},
+		patches: []patch{{"rules/operation.go", "		if sameBallot {\n", "		if false {\n"}},
 		check:   "../control/rules TestAskCommandResetsTally", breaks: "another phase: remembers",
 	},
 	{

@@ -13,21 +13,21 @@ var electionMutants = []mutant{
 	{
 		name: "the kernel keeps sending heartbeats after agent_grace",
 		patches: []patch{{"rules/round.go",
-			"now.Since(r.AgentAt) <= time.Duration(t.GraceNS)",
+			"now.Since(r.DaemonAt) <= time.Duration(t.GraceNS)",
 			"t.GraceNS > 0"}},
 		check: "sim TestStaleLeaderIsReplaced", breaks: "timed out waiting until leadership moves",
 	},
 	{
 		name: "the kernel keeps leading while a failure waits for an unresponsive daemon",
 		patches: []patch{{"rules/round.go",
-			"if t.waitedTooLong(&s, r.AgentAt) {",
+			"if t.waitedTooLong(&s, r.DaemonAt) {",
 			"if false {"}},
 		check: "sim TestAbsentLeaderIsReplacedOnFailure", breaks: "timed out waiting until the crashed node is removed",
 	},
 	{
 		name: "heartbeats continue under a ballot that the kernel has given up",
 		patches: []patch{
-			{"rules/command.go", "if t.Away != 0 && !newPhase {", "if false {"},
+			{"rules/operation.go", "if t.Away != 0 && !newPhase {", "if false {"},
 			{"internal/leader/step.go", "case t.Ballot == p.ballot && t.Away != 0:", "case false:"},
 		},
 		check: "sim TestResignedBallotStaysSilent", breaks: "decided seq",
@@ -80,12 +80,12 @@ var electionMutants = []mutant{
 	},
 	{
 		name:    "restarted heartbeats stop immediately if no quorum answered the last ones",
-		patches: []patch{{"rules/command.go", "		t.QuorumAt = t.Round\n", ""}},
+		patches: []patch{{"rules/operation.go", "		t.QuorumAt = t.Round\n", ""}},
 		check:   "../control/rules TestRestartedHeartbeatsGetKRounds", breaks: "attempt 1: 0 heartbeats",
 	},
 	{
 		name:    "a candidate keeps campaigning while it receives heartbeats",
-		patches: []patch{{"internal/node/election.go", "case n.Reg.BeatAt > c.StartedAt && (c.Prior == 0 || c.Prepares > 4):", "case false:"}},
+		patches: []patch{{"internal/node/election.go", "case n.Reg.HeartbeatAt > c.StartedAt && (c.Prior == 0 || c.Prepares > 4):", "case false:"}},
 		check:   "../control/internal/node TestHeartbeatEndsCampaign", breaks: "sends prepare frames although heartbeats arrive",
 	},
 	{

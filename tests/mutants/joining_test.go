@@ -119,7 +119,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a duplicate notice of removal makes a node give up its next slot too",
-		patches: []patch{{"internal/node/join.go", "cmp.Or(n.LastAcknowledgedAt(), n.Since)", "n.Reg.BeatAt"}},
+		patches: []patch{{"internal/node/join.go", "cmp.Or(n.LastAcknowledgedAt(), n.Since)", "n.Reg.HeartbeatAt"}},
 		check:   "../control/internal/node TestDuplicateRemovalNoticeIsIgnored", breaks: "has had its slot for 0s; it stays: false",
 	},
 	{
@@ -129,7 +129,7 @@ var joinMutants = []mutant{
 	},
 	{
 		name:    "a removed member mistakes heartbeats that it cannot accept for a sign that the leader knows it",
-		patches: []patch{{"internal/member/state.go", "cmp.Or(n.UnacceptedSince, n.Reg.BeatAt)", "cmp.Or(n.Reg.BeatAt)"}},
+		patches: []patch{{"internal/member/state.go", "cmp.Or(n.UnacceptedSince, n.Reg.HeartbeatAt)", "cmp.Or(n.Reg.HeartbeatAt)"}},
 		check:   "../control/internal/node TestMemberThatCannotAcceptAsksWhetherItWasRemoved", breaks: "the node asked after 0s",
 	},
 	{

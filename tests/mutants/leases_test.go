@@ -10,15 +10,15 @@ var leaseMutants = []mutant{
 	{
 		name: "a lease starts at the arrival of the heartbeat",
 		patches: []patch{
-			{"rules/lease.go", "at = r.echoedAt(f.Round - 1)", "at = now"},
-			{"rules/lease.go", "at = r.echoedAt(f.Round - 2)", "at = now"},
+			{"rules/lease.go", "at = r.repliedAt(f.Round - 1)", "at = now"},
+			{"rules/lease.go", "at = r.repliedAt(f.Round - 2)", "at = now"},
 		},
 		check: "sim", breaks: "G4", seeds: "2000",
 	},
 	{
 		name: "a register grants a promise while it still receives heartbeats",
 		patches: []patch{{"rules/register.go",
-			"return r.BeatAt != 0 && now.Since(r.BeatAt) < r.Calm()",
+			"return r.HeartbeatAt != 0 && now.Since(r.HeartbeatAt) < r.Calm()",
 			"return false"}, probesWithoutQuorum, oldProbes},
 		check: "sim", breaks: "G4", from: "500", seeds: "2000",
 	},
@@ -70,7 +70,7 @@ var leaseMutants = []mutant{
 	},
 	{
 		name:    "a rejoining node trusts an epoch that contains its old incarnation",
-		patches: []patch{{"rules/command.go", "r.Promised, r.Epoch = c.Ballot, c.Seq", "r.Promised = c.Ballot"}},
+		patches: []patch{{"rules/operation.go", "r.Promised, r.Epoch = c.Ballot, c.Seq", "r.Promised = c.Ballot"}},
 		check:   "../control/rules TestJoinSetsMinimumEpoch", breaks: "the register has epoch 0",
 	},
 	{
@@ -87,9 +87,9 @@ var leaseMutants = []mutant{
 	},
 	{
 		name: "the kernel removes a member that has answered a heartbeat since the daemon decided",
-		patches: []patch{{"rules/command.go",
-			"c.Since.Before(h.AnswerAt) || !LeaseEnded(c.Since, c.Since, h.EchoAt, lease)",
-			"h.EchoAt == 1 && lease > 0"}},
+		patches: []patch{{"rules/operation.go",
+			"c.Since.Before(h.AnswerAt) || !LeaseEnded(c.Since, c.Since, h.ReplyAt, lease)",
+			"h.ReplyAt == 1 && lease > 0"}},
 		check: "stored", breaks: "G4", run: "reply-before-command.json",
 	},
 	{

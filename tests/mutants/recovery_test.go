@@ -367,7 +367,7 @@ var recoveryMutants = []mutant{
 	},
 	{
 		name:    "a founder keeps an unsent vote until it has a lease, for which it needs a roster",
-		patches: []patch{{"internal/node/bootstrap.go", "r.BeatAt != 0 && n.Now.Since(r.BeatAt) < r.Calm()", "r.Leased(n.Now)"}},
+		patches: []patch{{"internal/node/bootstrap.go", "r.HeartbeatAt != 0 && n.Now.Since(r.HeartbeatAt) < r.Calm()", "r.Leased(n.Now)"}},
 		check:   "sim TestUnsentVoteBlocksNoRoster", breaks: "agree",
 	},
 }

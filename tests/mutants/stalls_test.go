@@ -36,7 +36,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "a deposed leader releases its slot while it is cut off",
-		patches: []patch{{"internal/handover/representative.go", "now.Since(reg.BeatAt) >= reg.Calm() {", "false {"}},
+		patches: []patch{{"internal/handover/representative.go", "now.Since(reg.HeartbeatAt) >= reg.Calm() {", "false {"}},
 		check:   "sim TestNetworkStallRemovesNoNode", breaks: "gives up its slot during the stall",
 	},
 	{
@@ -86,7 +86,7 @@ var stallMutants = []mutant{
 	},
 	{
 		name:    "the leader of a pair has no witness except the root",
-		patches: []patch{{"internal/hierarchy/witness.go", "	h.out.Knocks = append(h.out.Knocks, c.asked...)\n", ""}},
+		patches: []patch{{"internal/hierarchy/witness.go", "	h.out.TCPProbes = append(h.out.TCPProbes, c.asked...)\n", ""}},
 		check:   "sim TestPairRemovesAsFastAsLargerGroups", breaks: "the partner was the root: true",
 	},
 	{

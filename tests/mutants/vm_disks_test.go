@@ -108,7 +108,7 @@ var diskMutants = []mutant{
 	},
 	{
 		name:    "the abandoning of a disk outlasts a stop",
-		patches: []patch{{"virtual/orders.go", "Failure{}, false", "Failure{}, m.Anew"}},
+		patches: []patch{{"virtual/commands.go", "Failure{}, false", "Failure{}, m.Anew"}},
 		check:   "sim TestEndOfWaitIsNotRemembered/abandoned_and_stopped", breaks: "without its disk",
 	},
 	{
@@ -118,7 +118,7 @@ var diskMutants = []mutant{
 	},
 	{
 		name:    "a file undoes a concurrent command",
-		patches: []patch{{"virtual/orders.go", "o.Count != had", "false"}},
+		patches: []patch{{"virtual/commands.go", "o.Count != had", "false"}},
 		check:   "../control/virtual TestApplyNeverUndoesAConcurrentCommand", breaks: "the apply leaves the VMs",
 	},
 	{

@@ -40,7 +40,7 @@ type placementKey struct {
 	in    *view.Group
 }
 
-func newContents() *contents {
+func newCodec() *contents {
 	c := &contents{}
 	c.forget()
 	return c
@@ -66,7 +66,7 @@ func (c *contents) keep(d *view.Delta, g *view.Group, size int) uint32 {
 	return i
 }
 
-// Pack implements protocol.Contents.
+// Pack implements protocol.GroupStateCodec.
 func (c *contents) Pack(cluster string, instance uint32, base, g *view.Group) ([]byte, error) {
 	k := [2]*view.Group{base, g}
 	i, ok := c.packs[k]
@@ -89,7 +89,7 @@ func (c *contents) Pack(cluster string, instance uint32, base, g *view.Group) ([
 // size returns the length of the encoding that a body stands for.
 func (c *contents) size(body []byte) int { return c.deltas[binary.BigEndian.Uint32(body)].size }
 
-// Unpack implements protocol.Contents.
+// Unpack implements protocol.GroupStateCodec.
 func (c *contents) Unpack(body []byte) (*view.Delta, error) {
 	d, ok := c.deltas[binary.BigEndian.Uint32(body)]
 	if !ok {
@@ -98,7 +98,7 @@ func (c *contents) Unpack(body []byte) (*view.Delta, error) {
 	return d.Delta, nil
 }
 
-// Apply implements protocol.Contents. It looks up the result instead of computing it.
+// Apply implements protocol.GroupStateCodec. It looks up the result instead of computing it.
 func (c *contents) Apply(d *view.Delta, base *view.Group) (*view.Group, error) {
 	if g := c.results[d]; g != nil && (d.Base == 0 || base != nil && base.Digest == d.Base && base.Level == d.Level && base.Number == d.Number) {
 		return g, nil
@@ -106,8 +106,8 @@ func (c *contents) Apply(d *view.Delta, base *view.Group) (*view.Group, error) {
 	return d.Apply(base) // The base does not match, so this returns the error.
 }
 
-// Changes implements protocol.Contents. It reports no changes for a host's first view, because no measurement needs
-// them.
+// Changes implements protocol.GroupStateCodec. It reports no changes for a host's first view, because no measurement
+// needs them.
 func (c *contents) Changes(from, to *view.Group) protocol.Changes {
 	if from == nil {
 		return protocol.Changes{}
@@ -121,7 +121,7 @@ func (c *contents) Changes(from, to *view.Group) protocol.Changes {
 	return o
 }
 
-// Share implements protocol.Contents. It identifies views by their hash and leader.
+// Share implements protocol.GroupStateCodec. It identifies views by their hash and leader.
 func (c *contents) Share(v *view.View) *view.View {
 	h := v.Hash()
 	if o := c.views[h]; o != nil && o.Leader == v.Leader {

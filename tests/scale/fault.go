@@ -191,7 +191,7 @@ func (m *machines) observe(h *host, out *protocol.HostOutput) {
 // CreateVMs creates the VMs and waits until all hosts know their placement.
 func (w *World) CreateVMs() {
 	h := w.root()
-	h.vmCommand = &protocol.VirtualOrder{ID: 1, Order: &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
+	h.vmCommand = &protocol.VirtualCommand{ID: 1, Command: &virtual.Command{Kind: virtual.CommandCreate, Spec: &virtual.Spec{
 		Name: "mpi", Count: w.VMsPerHost * len(w.hosts), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30, MaxPerHost: 2 * w.VMsPerHost,
 	}}}
 	h.stepSoon()

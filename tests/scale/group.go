@@ -37,8 +37,8 @@ const idleAfter = 10 // in intervals
 
 func (g *group) noteActivity() { g.changed = g.w.Now }
 
-// skippedBeats returns the number of rounds since the group became idle, and the send time of the last one.
-func (g *group) skippedBeats() (n uint64, at time.Duration) {
+// skippedHeartbeats returns the number of rounds since the group became idle, and the send time of the last one.
+func (g *group) skippedHeartbeats() (n uint64, at time.Duration) {
 	if g.w.Now < g.due {
 		return 0, g.due - g.w.Interval
 	}
@@ -50,10 +50,11 @@ func (g *group) skippedBeats() (n uint64, at time.Duration) {
 // reports whether it did.
 func (g *group) tryIdle(leader *host) bool {
 	t := leader.lead.tallies[0]
-	if g.w.EveryHeartbeat || g.idle || g.w.Now-g.changed < idleAfter*g.w.Interval || t.Beating == 0 || t.Ordered != 0 || t.DueAt != leader.Clock() {
+	if g.w.EveryHeartbeat || g.idle || g.w.Now-g.changed < idleAfter*g.w.Interval ||
+		t.Heartbeating == 0 || t.Requested != 0 || t.DueAt != leader.Clock() {
 		return false
 	}
-	if t.Committed != t.Seq || t.Round <= t.Tell || t.Preparing != 0 || t.Upper == 0 || t.Suspects.Or(t.Fallen).Or(t.Withheld) != (rules.Bitmap{}) {
+	if t.Committed != t.Seq || t.Round <= t.Tell || t.Preparing != 0 || t.Upper == 0 || t.Suspects.Or(t.Failed).Or(t.Withheld) != (rules.Bitmap{}) {
 		return false
 	}
 	if g.number != leader.group.number {
@@ -75,7 +76,7 @@ func (g *group) isSteadyFollower(h *host, slot uint16, t *rules.Tally) bool {
 		return false
 	}
 	r, heard := &h.reg, &t.Heard[slot]
-	return r.State == rules.RegisterMember && r.Slot == slot && r.Promised == t.Ballot && r.BeatBallot == t.Ballot && r.BeatRound == t.Round &&
+	return r.State == rules.RegisterMember && r.Slot == slot && r.Promised == t.Ballot && r.HeartbeatBallot == t.Ballot && r.HeartbeatRound == t.Round &&
 		r.Accepted.Ballot == t.Ballot && r.Accepted.Seq == t.Seq && r.Committed.Seq == t.Seq && heard.Round == t.Round && heard.InTime&3 == 3
 }
 
@@ -84,9 +85,9 @@ func (g *group) catchUp(h *host) {
 	if !g.idle || !h.up || h.reg.State != rules.RegisterMember {
 		return
 	}
-	n, at := g.skippedBeats()
+	n, at := g.skippedHeartbeats()
 	t := g.leader.lead.tallies[0]
-	if !t.New.Has(h.reg.Slot) || h.reg.BeatRound >= g.round+n {
+	if !t.New.Has(h.reg.Slot) || h.reg.HeartbeatRound >= g.round+n {
 		return
 	}
 	arrived, r := at+frameLatency, &h.reg
@@ -96,10 +97,12 @@ func (g *group) catchUp(h *host) {
 	}
 	then := func(d time.Duration) rules.Time { return rules.Time(d) + 3600*second }
 	r.SilenceUS = uint32(g.w.Interval / time.Microsecond)
-	r.BeatRound, r.BeatAt, r.AgentAt = g.round+n, then(arrived), then(at)
+	r.HeartbeatRound, r.HeartbeatAt, r.DaemonAt = g.round+n, then(arrived), then(at)
 	r.Heard = t.New
-	r.Echoed = [2]rules.Echoed{{Round: r.BeatRound, At: r.BeatAt}, {Round: r.BeatRound - 1, At: r.BeatAt - rules.Time(g.w.Interval)}}
-	r.LeaseUntil = r.Echoed[1].At + rules.Time(r.LeaseUS)*1000
+	r.Replied = [2]rules.Replied{
+		{Round: r.HeartbeatRound, At: r.HeartbeatAt}, {Round: r.HeartbeatRound - 1, At: r.HeartbeatAt - rules.Time(g.w.Interval)},
+	}
+	r.LeaseUntil = r.Replied[1].At + rules.Time(r.LeaseUS)*1000
 	upper := g.leader.at(2)
 	epoch, digest := upper.Epoch, upper.EpochDigest
 	if g.epochAt > at {
@@ -112,7 +115,7 @@ func (g *group) catchUp(h *host) {
 	if left := upper.RemainingUS(then(at)); left == rules.NoUpper {
 		r.UpperUntil = rules.MaxTime
 	} else {
-		r.UpperUntil = r.Echoed[1].At + rules.Time(left)*1000
+		r.UpperUntil = r.Replied[1].At + rules.Time(left)*1000
 	}
 }
 
@@ -135,11 +138,11 @@ func (g *group) catchUpTally(n uint64, at time.Duration) {
 	for s := range t.New.All() {
 		m, h := &t.Members[s], &t.Heard[s]
 		h.Round, h.Answered, h.InTime = t.Round, fill(h.Answered), fill(h.InTime)
-		h.EchoAt, h.AgentAgeMS = last.Add(2*frameLatency), 0
+		h.ReplyAt, h.DaemonAgeMS = last.Add(2*frameLatency), 0
 		if s == g.leader.reg.Slot {
-			h.EchoAt = last
+			h.ReplyAt = last
 		}
-		m.Round, m.EchoAt, m.AgentAgeMS = t.Round, h.EchoAt, 0
+		m.Round, m.ReplyAt, m.DaemonAgeMS = t.Round, h.ReplyAt, 0
 	}
 }
 
@@ -172,14 +175,14 @@ func (g *group) wake() {
 	g.catchUp(g.leader)
 	g.idle = false
 	g.changed = g.w.Now
-	g.leader.scheduleBeat(0)
+	g.leader.scheduleHeartbeat(0)
 	for i := range g.hosts {
 		h := &g.hosts[i]
 		if !h.up {
 			continue
 		}
-		if r := &h.reg; r.BeatAt != 0 {
-			h.watchLeader(0, h.until(r.BeatAt.Add(r.SilentAfter())))
+		if r := &h.reg; r.HeartbeatAt != 0 {
+			h.watchLeader(0, h.until(r.HeartbeatAt.Add(r.SilentAfter())))
 		}
 		if h.stepAt == 0 { // Resume the housekeeping steps on their original schedule.
 			h.schedule(maxSleep - (g.w.Now-h.lastStep)%maxSleep)
@@ -189,7 +192,7 @@ func (g *group) wake() {
 
 // account adds the skipped heartbeats and their replies to the meter.
 func (g *group) account() {
-	n, _ := g.skippedBeats()
+	n, _ := g.skippedHeartbeats()
 	if more := n - g.metered; g.idle && more > 0 {
 		g.metered = n
 		t := g.leader.lead.tallies[0]

@@ -50,8 +50,8 @@ func (w *World) freeBatch(b *batch) { w.batches = append(w.batches, b) }
 
 // SendFrame implements world.Host. An indirect request has only one destination, f.To.
 func (h *host) SendFrame(f rules.Frame, to rules.Bitmap) {
-	if f.Kind == rules.KindBeat && f.To == rules.ToAll {
-		to = h.w.beatReceivers
+	if f.Kind == rules.KindHeartbeat && f.To == rules.ToAll {
+		to = h.w.heartbeatReceivers
 	}
 	b := h.w.newBatch()
 	b.from, b.frame, b.to, b.routes = h, f, to, h.lead.routes[f.Level]
@@ -65,22 +65,22 @@ func (h *host) SendFrame(f rules.Frame, to rules.Bitmap) {
 	h.w.transmit(b, eventRequests)
 }
 
-// scheduleBeat schedules the next heartbeat of a level.
-func (h *host) scheduleBeat(level uint8) {
+// scheduleHeartbeat schedules the next heartbeat of a level.
+func (h *host) scheduleHeartbeat(level uint8) {
 	l := h.lead
 	if l == nil || l.tallies[level] == nil {
 		return
 	}
-	l.beatTokens[level]++
+	l.heartbeatTokens[level]++
 	if due := l.tallies[level].Due(); due != rules.MaxTime && h.up {
-		h.scheduleEvent(h.until(due), eventBeat, rules.LeaderAt(level), l.beatTokens[level])
+		h.scheduleEvent(h.until(due), eventHeartbeat, rules.LeaderAt(level), l.heartbeatTokens[level])
 	}
 }
 
-func (h *host) Beat(level uint8) {
+func (h *host) Heartbeat(level uint8) {
 	if h.up && h.lead != nil && h.lead.tallies[level] != nil && (level > 0 || !h.group.tryIdle(h)) {
-		world.Beat(h, level, true)
-		h.scheduleBeat(level)
+		world.Heartbeat(h, level, true)
+		h.scheduleHeartbeat(level)
 	}
 }
 
@@ -105,7 +105,7 @@ func (w *World) deliverRequests(b *batch) {
 		}
 		r := to.at(p)
 		if to.stepAt == 0 { // The skipped housekeeping step would have refreshed this timestamp.
-			r.AgentAt = to.Clock()
+			r.DaemonAt = to.Clock()
 		}
 		_, o := to.Kernel(f.Level).Serve(to.Clock(), &f)
 		to.Served(f.Level, false)
@@ -173,14 +173,14 @@ func (w *World) deliverReplies(b *batch) {
 	}
 }
 
-// beatTimes returns the times at which the registers of a level last accepted a heartbeat.
-func (h *host) beatTimes(level uint8) [2]rules.Time {
-	return [2]rules.Time{h.at(rules.LeaderAt(level)).BeatAt, h.at(rules.SeatAt(level)).BeatAt}
+// heartbeatTimes returns the times at which the registers of a level last accepted a heartbeat.
+func (h *host) heartbeatTimes(level uint8) [2]rules.Time {
+	return [2]rules.Time{h.at(rules.LeaderAt(level)).HeartbeatAt, h.at(rules.SeatAt(level)).HeartbeatAt}
 }
 
-// watchNewBeats arms the silence timers of the registers that have accepted a heartbeat since before.
-func (h *host) watchNewBeats(level uint8, before [2]rules.Time) {
-	for p, after := rules.LeaderAt(level), h.beatTimes(level); p <= rules.SeatAt(level); p++ {
+// watchNewHeartbeats arms the silence timers of the registers that have accepted a heartbeat since before.
+func (h *host) watchNewHeartbeats(level uint8, before [2]rules.Time) {
+	for p, after := rules.LeaderAt(level), h.heartbeatTimes(level); p <= rules.SeatAt(level); p++ {
 		if i := p - rules.LeaderAt(level); after[i] != before[i] && after[i] != 0 {
 			h.watchLeader(p, h.at(p).SilentAfter())
 		}
@@ -206,8 +206,8 @@ func (w *World) newMessage(m *protocol.Message) *message {
 	sent := &message{Message: *m, size: w.size(m)}
 	switch {
 	case sent.size < largeMessage:
-	case m.Content != nil:
-		sent.payload = string(m.Content.Body)
+	case m.GroupState != nil:
+		sent.payload = string(m.GroupState.Body)
 	case m.Roster != nil:
 		sent.payload = m.Roster
 	}
@@ -217,7 +217,7 @@ func (w *World) newMessage(m *protocol.Message) *message {
 // size returns the length of a message as JSON. The sizes of rosters and group states are cached.
 func (w *World) size(m *protocol.Message) int {
 	bare := *m
-	bare.Roster, bare.Content = nil, nil
+	bare.Roster, bare.GroupState = nil, nil
 	body, err := json.Marshal(&bare)
 	if err != nil {
 		w.fail("%v", err)
@@ -226,11 +226,11 @@ func (w *World) size(m *protocol.Message) int {
 	if m.Roster != nil {
 		n += len(`,"roster":`) + w.meter.rosterSize(m.Roster)
 	}
-	if m.Content != nil {
-		c := *m.Content
+	if m.GroupState != nil {
+		c := *m.GroupState
 		c.Body = nil
 		body, _ := json.Marshal(&c)
-		n += len(`,"content":`) + len(body) + (w.contents.size(m.Content.Body)+m.Content.Table)*4/3
+		n += len(`,"content":`) + len(body) + (w.contents.size(m.GroupState.Body)+m.GroupState.Table)*4/3
 	}
 	return n
 }

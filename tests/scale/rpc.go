@@ -75,7 +75,7 @@ func (m *message) isDeferrable() bool {
 	if m.Level == 0 {
 		return m.Kind == protocol.MessageJoin || m.Kind == protocol.MessageAnswer
 	}
-	return m.Kind == protocol.MessageWant || m.Kind == protocol.MessageContent
+	return m.Kind == protocol.MessageWant || m.Kind == protocol.MessageGroupState
 }
 
 // replaces reports whether the message makes an older, queued one obsolete. Small deltas build on each other.
@@ -83,7 +83,7 @@ func (m *message) replaces(o *message) bool {
 	switch {
 	case m.Forward != nil || m.Kind != o.Kind || m.Level != o.Level || m.Group != o.Group || m.Seat != o.Seat || m.Instance != o.Instance:
 		return false
-	case m.Content != nil:
+	case m.GroupState != nil:
 		return m.payload != nil && o.payload != nil
 	case m.Answer != nil && o.Answer != nil && m.Answer.Status != o.Answer.Status:
 		return false
@@ -130,7 +130,7 @@ func (h *host) SendMessage(l *protocol.Envelope) {
 func (box *outbox) send(m *message) {
 	switch {
 	case m == nil:
-	case m.Content != nil && m.payload != nil && box.inFlight != nil && box.inFlight.payload == m.payload:
+	case m.GroupState != nil && m.payload != nil && box.inFlight != nil && box.inFlight.payload == m.payload:
 		return
 	default:
 		box.queue = slices.DeleteFunc(box.queue, func(o *message) bool { return o != nil && m.replaces(o) })
@@ -245,7 +245,7 @@ func (c *call) begin() {
 func (c *call) isLowPriorityReply() bool {
 	h, m := c.from.host, c.m
 	return m != nil && m.isDeferrable() &&
-		(m.Kind == protocol.MessageAnswer || m.Kind == protocol.MessageContent) && !h.hasPriorityFor(c.to)
+		(m.Kind == protocol.MessageAnswer || m.Kind == protocol.MessageGroupState) && !h.hasPriorityFor(c.to)
 }
 
 // after continues the call when d has passed. The call times out instead if that is too late or the server crashes.
@@ -282,7 +282,7 @@ func (c *call) request() {
 		work += m.cost(encodeCPU)
 	}
 	if m.payload != nil && m.payload != e.encoded {
-		if e.encoded = m.payload; m.Content != nil {
+		if e.encoded = m.payload; m.GroupState != nil {
 			work += m.cost(packCPU)
 		}
 	}

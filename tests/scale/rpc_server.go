@@ -112,7 +112,7 @@ func (e *endpoint) makeRoom(priority bool) {
 func (e *endpoint) receive(c *call) {
 	h, m := e.host, c.m
 	work := callCPU + m.cost(receiveCPU)
-	if m.Content != nil {
+	if m.GroupState != nil {
 		work += m.cost(applyCPU)
 	}
 	c.after(e.messages.run(h.w.Now, work), func() {

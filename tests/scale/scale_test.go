@@ -16,11 +16,11 @@ import (
 )
 
 var (
-	nodes        = flag.String("nodes", "1950", "comma-separated cluster sizes for the table: 1000, 1950, 2000, 9408, 10240 or 63488")
-	eachBeat     = flag.Bool("each", false, "simulate every heartbeat of idle groups instead of computing them")
-	faultPattern = flag.String("faults", "", "run only the faults whose name matches this regular expression")
-	beatInterval = flag.Duration("interval", 0, "heartbeat interval; if 0, that of the profile safe")
-	seed         = flag.Uint64("seed", 1, "seed of the run")
+	nodes             = flag.String("nodes", "1950", "comma-separated cluster sizes for the table: 1000, 1950, 2000, 9408, 10240 or 63488")
+	eachHeartbeat     = flag.Bool("each", false, "simulate every heartbeat of idle groups instead of computing them")
+	faultPattern      = flag.String("faults", "", "run only the faults whose name matches this regular expression")
+	heartbeatInterval = flag.Duration("interval", 0, "heartbeat interval; if 0, that of the profile safe")
+	seed              = flag.Uint64("seed", 1, "seed of the run")
 )
 
 // TestTable prints the table of faults for each size, and checks the bounds that must hold for all sizes.
@@ -43,7 +43,7 @@ func TestTable(t *testing.T) {
 				continue
 			}
 			known = true
-			o := Options{Shape: s, Seed: *seed, EveryHeartbeat: *eachBeat, Interval: *beatInterval}
+			o := Options{Shape: s, Seed: *seed, EveryHeartbeat: *eachHeartbeat, Interval: *heartbeatInterval}
 			table, err := Measure(o, matched, row)
 			if err != nil {
 				t.Fatalf("%s nodes: %v", n, err)
@@ -55,7 +55,7 @@ func TestTable(t *testing.T) {
 			}
 			if testing.Verbose() && s.Nodes() <= maxNodesWithVMs {
 				row("\n" + VMFailoverHeader)
-				if _, err := MeasureVMFailover(Options{Shape: s, Seed: *seed, Interval: *beatInterval, VMsPerHost: 8}, row); err != nil {
+				if _, err := MeasureVMFailover(Options{Shape: s, Seed: *seed, Interval: *heartbeatInterval, VMsPerHost: 8}, row); err != nil {
 					t.Fatalf("%s nodes with VMs: %v", n, err)
 				}
 				row("\n" + Header)
@@ -180,22 +180,22 @@ func TestIdleModelMatchesSimulation(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		beats, err := Measure(Options{Shape: s, Seed: *seed, EveryHeartbeat: true}, Faults, func(string) {})
+		heartbeats, err := Measure(Options{Shape: s, Seed: *seed, EveryHeartbeat: true}, Faults, func(string) {})
 		if err != nil {
 			t.Fatal(err)
 		}
 		all := func(t *Table) []Result { return append([]Result{t.Start, t.Idle}, t.Faults...) }
 		for i, m := range all(model) {
-			b := all(beats)[i]
+			b := all(heartbeats)[i]
 			same := m
 			same.Cost, same.Steps, same.All, same.Largest = b.Cost, b.Steps, b.All, b.Largest
 			if same != b || !m.All.near(b.All) || !m.Largest.near(b.Largest) {
 				t.Errorf("%d nodes, %s:\ncomputed:  %+v\nsimulated: %+v", s.Nodes(), m.Fault, m, b)
 			}
 		}
-		if model.Idle.Steps >= beats.Idle.Steps {
+		if model.Idle.Steps >= heartbeats.Idle.Steps {
 			t.Errorf("%d idle nodes: %d steps with computed heartbeats, want fewer than the %d with simulated ones",
-				s.Nodes(), model.Idle.Steps, beats.Idle.Steps)
+				s.Nodes(), model.Idle.Steps, heartbeats.Idle.Steps)
 		}
 	}
 }

@@ -320,7 +320,7 @@ func (w *World) describe() (s string) {
 		st := h.daemon.Status(h.Clock(), h.registers())
 		s += fmt.Sprintf("%s %s state %d slot %d of %d, leader %q, ballot %v, last heartbeat %v ago, idle %v, waiting for %q\n",
 			h.peer.Name, st.Group.Role, h.reg.State, h.reg.Slot, h.group.number, st.Group.Leader, h.reg.Promised,
-			h.Clock().Since(h.reg.BeatAt), h.group.idle, st.Group.Awaiting)
+			h.Clock().Since(h.reg.HeartbeatAt), h.group.idle, st.Group.Awaiting)
 	}
 	return s
 }

@@ -64,15 +64,15 @@ type World struct {
 	// The remaining fields are scratch storage, and defaults for hosts that have no state of their own.
 	regs [rules.Places]rules.Register
 	// vacantRegisters is the input for hosts whose registers above level 0 are all vacant.
-	vacantRegisters [rules.Places]rules.Register
-	emptyTally      rules.Tally
-	served          rules.Kernel   // served is the kernel of the host that is currently handling an event.
-	before          [2]rules.Time  // before holds the result of beatTimes for that host before the event.
-	epoch           uint64         // epoch is the epoch that its level 1 register knew before the event.
-	beatReceivers   rules.Bitmap   // beatReceivers holds the slots that must receive the heartbeat that it is sending.
-	tallies         []*rules.Tally // tallies is a pool of unused tallies.
-	batches         []*batch       // batches is a pool of unused batches.
-	sent            world.Slab[*batch]
+	vacantRegisters    [rules.Places]rules.Register
+	emptyTally         rules.Tally
+	served             rules.Kernel   // served is the kernel of the host that is currently handling an event.
+	before             [2]rules.Time  // before holds the result of heartbeatTimes for that host before the event.
+	epoch              uint64         // epoch is the epoch that its level 1 register knew before the event.
+	heartbeatReceivers rules.Bitmap   // heartbeatReceivers holds the slots that must receive the heartbeat that it is sending.
+	tallies            []*rules.Tally // tallies is a pool of unused tallies.
+	batches            []*batch       // batches is a pool of unused batches.
+	sent               world.Slab[*batch]
 
 	relays rules.Relays
 }
@@ -82,7 +82,7 @@ func New(o Options) *World {
 	if o.Interval == 0 {
 		o.Interval = 100 * time.Millisecond
 	}
-	w := &World{Options: o, rng: rand.New(rand.NewPCG(o.Seed, 0x7363616c65)), contents: newContents(), byAddress: map[string]*host{}}
+	w := &World{Options: o, rng: rand.New(rand.NewPCG(o.Seed, 0x7363616c65)), contents: newCodec(), byAddress: map[string]*host{}}
 	w.meter.start()
 	w.watch.start(w)
 	w.groups = make([]group, o.Groups)
@@ -108,11 +108,11 @@ func New(o Options) *World {
 
 // These are the kinds of events besides world.Call.
 const (
-	eventStep     = iota // A daemon steps.
-	eventBeat            // A leader's heartbeat is due.
-	eventSilent          // A register's silence timer fires.
-	eventRequests        // A batch of requests arrives.
-	eventReplies         // The replies to a batch arrive.
+	eventStep      = iota // A daemon steps.
+	eventHeartbeat        // A leader's heartbeat is due.
+	eventSilent           // A register's silence timer fires.
+	eventRequests         // A batch of requests arrives.
+	eventReplies          // The replies to a batch arrive.
 )
 
 // scheduleEvent schedules an event on the host. The event is ignored if the host has replaced the token by then.
@@ -145,9 +145,9 @@ func (w *World) do(e *world.Event) {
 		if e.Arg == h.stepToken && h.up {
 			h.step()
 		}
-	case eventBeat:
-		if l := h.lead; l != nil && e.Arg == l.beatTokens[e.Place.Level()] {
-			h.Beat(e.Place.Level())
+	case eventHeartbeat:
+		if l := h.lead; l != nil && e.Arg == l.heartbeatTokens[e.Place.Level()] {
+			h.Heartbeat(e.Place.Level())
 		}
 	case eventSilent:
 		h.checkSilence(e.Place, e.Arg)
@@ -215,7 +215,7 @@ func (h *host) leads(level uint8) bool {
 		return false
 	}
 	r, t := h.at(rules.SeatAt(level)), h.lead.tallies[level]
-	return r.State == rules.RegisterMember && t.Beating != 0 && t.Ballot == r.Promised
+	return r.State == rules.RegisterMember && t.Heartbeating != 0 && t.Ballot == r.Promised
 }
 
 // seats returns the number of voters at the top level.

@@ -75,13 +75,13 @@ func TestPingIsHarmlessWithoutMembership(t *testing.T) {
 	s := startCluster(t, multiGroup(3, 3))
 	cluster := s.root().reg.Cluster
 	s.isolate(s.root().id, true)
-	s.hosts[4].command(protocol.OrderLeave, 0)
+	s.hosts[4].command(protocol.CommandLeave, 0)
 	powerCycle(s.hosts[8])
 	s.hosts[8].killDaemon()
 	for range 50 {
 		s.Run(s.Interval)
 		for _, h := range s.hosts {
-			ping, before := rules.NewPing(cluster, 0, h.reg.Promised+1, h.reg.BeatRound+1), *h.registers()
+			ping, before := rules.NewPing(cluster, 0, h.reg.Promised+1, h.reg.HeartbeatRound+1), *h.registers()
 			if _, got := h.kernel.Serve(h.Clock(), &ping); !got.Reply || got.Wake != 0 || before != *h.registers() {
 				t.Fatalf("%s ignores a ping or changes its state: %+v", h.name, got)
 			}
@@ -108,7 +108,7 @@ func TestHeartbeatOfTwinExtendsNoLease(t *testing.T) {
 	r := *member.reg
 	for round := uint64(1); round <= 100; round++ {
 		member.kernel.Serve(member.Clock(), &rules.Frame{
-			Kind: rules.KindBeat, Cluster: r.Cluster, Instance: r.Instance, To: rules.ToAll, Ballot: r.Promised + 1<<16, Round: round,
+			Kind: rules.KindHeartbeat, Cluster: r.Cluster, Instance: r.Instance, To: rules.ToAll, Ballot: r.Promised + 1<<16, Round: round,
 			Ask: twinView(r),
 		})
 		s.Run(10 * time.Millisecond)
@@ -165,7 +165,7 @@ func TestFormerLeaderNamesDuplicate(t *testing.T) {
 			for round, end := uint64(1), s.Now+time.Minute; s.Now < end && !named; round++ {
 				for _, h := range s.hosts {
 					h.kernel.Serve(h.Clock(), &rules.Frame{
-						Kind: rules.KindBeat, Cluster: r.Cluster, Instance: r.Instance, From: r.Slot, To: rules.ToAll,
+						Kind: rules.KindHeartbeat, Cluster: r.Cluster, Instance: r.Instance, From: r.Slot, To: rules.ToAll,
 						Ballot: r.Promised + 4<<16, Round: round,
 						Ask: twinView(r),
 					})

@@ -96,7 +96,7 @@ func TestReplacedFoundersStartNoSecondCluster(t *testing.T) {
 func TestNewFoundersWaitForTheRecordedOnes(t *testing.T) {
 	withEachLayout(t, func(s scenario, n []*host) {
 		identity := n[0].identity()
-		n[0].command(protocol.OrderShutdown, 0)
+		n[0].command(protocol.CommandShutdown, 0)
 		s.Run(2 * time.Second)
 		each(s.hosts, (*host).powerOff)
 		s.nameFounders(n[0], n[4], n[5])
@@ -119,7 +119,7 @@ func TestAbandonReplacesLostFounders(t *testing.T) {
 		s.nameFounders(n[3:6]...)
 		each(n[3:], func(h *host) { h.updateFile(); h.powerOn() })
 		s.expectNoValidView(n[3:]...)
-		each(n[3:6], func(h *host) { h.command(protocol.OrderAbandon, 1) })
+		each(n[3:6], func(h *host) { h.command(protocol.CommandAbandon, 1) })
 		s.agree(n[3:], time.Minute)
 		s.expectFounders(n[3:])
 	})
@@ -128,7 +128,7 @@ func TestAbandonReplacesLostFounders(t *testing.T) {
 func TestRenamedFoundersKeepTheirCluster(t *testing.T) {
 	withEachLayout(t, func(s scenario, n []*host) {
 		identity := n[0].identity()
-		n[0].command(protocol.OrderShutdown, 0)
+		n[0].command(protocol.CommandShutdown, 0)
 		s.Run(2 * time.Second)
 		each(s.hosts, (*host).powerOff)
 		each(s.hosts, func(h *host) { h.takeName(h.name + "x") })
@@ -148,7 +148,7 @@ func TestRenumberedFoundersKeepTheirCluster(t *testing.T) {
 	o.Aliases, o.Only = NameAliases, "none" // The checkers know hosts by their former names too.
 	s := startGroupWith(t, o)
 	identity := s.hosts[0].identity()
-	s.hosts[0].command(protocol.OrderShutdown, 0)
+	s.hosts[0].command(protocol.CommandShutdown, 0)
 	s.Run(2 * time.Second)
 	each(s.hosts, (*host).powerOff)
 	for i, h := range s.hosts {
@@ -274,10 +274,10 @@ func TestNewFounderRestartsAfterAMissedShutdown(t *testing.T) {
 		s.nameFounders(h[founder])
 		each(h, (*host).updateFile)
 		s.agree(rest, RecoveryTime)
-		h[0].command(protocol.OrderShutdown, 0)
+		h[0].command(protocol.CommandShutdown, 0)
 		s.Run(20 * time.Second)
 		s.net.heal()
-		each(rest, func(h *host) { h.command(protocol.OrderJoin, 0) })
+		each(rest, func(h *host) { h.command(protocol.CommandJoin, 0) })
 		s.agree(h, RecoveryTime)
 		s.expectFounders(h)
 	}

@@ -23,7 +23,7 @@ func TestFounderThatJustBootedCompletesNoMajority(t *testing.T) {
 				s.cutOff(n[:3]...)
 				if history == "forced shutdown" {
 					s.Run(5 * time.Second)
-					n[0].mustAccept(protocol.HostInput{Order: protocol.OrderShutdown, Force: true})
+					n[0].mustAccept(protocol.HostInput{Command: protocol.CommandShutdown, Force: true})
 					s.Run(5 * time.Second)
 				}
 				if each(n[:3], (*host).powerOff); history == "reinstalled" {

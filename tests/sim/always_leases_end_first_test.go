@@ -34,7 +34,7 @@ func TestIsolatedNodeLosesLeaseFirst(t *testing.T) {
 // leases end, and rejoin when their daemons resume.
 func TestStaleNodesAreRemovedIfConfigured(t *testing.T) {
 	o := defaults(1)
-	o.Hosts, o.OnStale, o.AgentGrace = 6, true, 2*time.Second
+	o.Hosts, o.OnStale, o.DaemonGrace = 6, true, 2*time.Second
 	s := boot(t, o)
 	s.expectAgreement("all agree", s.hosts)
 	victims, removals := s.followers(2), s.removals()
@@ -43,7 +43,7 @@ func TestStaleNodesAreRemovedIfConfigured(t *testing.T) {
 		h.stamp(h.daemon.id)
 		h.stopDaemon()
 	}
-	s.expectNoDecision(float64(s.AgentGrace / s.Interval))
+	s.expectNoDecision(float64(s.DaemonGrace / s.Interval))
 	s.expectAgreement("the other nodes agree", s.except(victims...))
 	s.expectOneRemoval(removals(), 1, gone)
 	each(victims, (*host).contDaemon)
@@ -63,7 +63,7 @@ func startWithLongLeases(t *testing.T) scenario {
 func TestLeavingNodeGivesUpItsLease(t *testing.T) {
 	s := startWithLongLeases(t)
 	leader, member := s.leader(), s.followers(4)[3]
-	member.command(protocol.OrderLeave, 0)
+	member.command(protocol.CommandLeave, 0)
 	s.until(s.Now+time.Second, func() bool { return leader.tally.New.Len() == 4 })
 	s.isolate(member.id, true)
 	s.until(s.Now+time.Second, func() bool { return s.agreed(s.except(member)) })

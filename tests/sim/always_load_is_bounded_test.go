@@ -126,7 +126,7 @@ func TestUnansweredVMCommandsFormNoLoop(t *testing.T) {
 	s, senders := startWithUnansweredSenders(t)
 	before := s.Epochs
 	s.vmChecker.Create(senders[0].machines, "vc", 2, "")
-	s.vmChecker.Order(senders[1].machines, "vc", virtual.Order{Kind: virtual.OrderDelete, Names: "vc"})
+	s.vmChecker.SubmitCommand(senders[1].machines, "vc", virtual.Command{Kind: virtual.CommandDelete, Names: "vc"})
 	s.Run(20 * time.Second)
 	if epochs := s.Epochs - before; epochs > 4 {
 		t.Errorf("two commands caused %d epochs, want at most 4", epochs)
@@ -279,7 +279,7 @@ func TestFormerLeaderBecomesIdle(t *testing.T) {
 	// Find a former leader without a seat, because voters are sent the roster anyway.
 	for former == nil || slices.Contains(s.voters(), former) {
 		former = s.leaderOf(0, group)
-		former.command(protocol.OrderResign, 0)
+		former.command(protocol.CommandResign, 0)
 		s.Run(10 * time.Second)
 		if s.leaderOf(0, group) == former {
 			t.Fatalf("%s still leads", former.name)

@@ -137,7 +137,7 @@ func TestBlankFounderCopiesNoOutdatedRecordOfLeader(t *testing.T) {
 	s.agree(n[:3], time.Minute)
 	s.Run(time.Minute)
 	outdated.stopDaemon()
-	reinstalled.command(protocol.OrderLeave, 0) // It still stores the views.
+	reinstalled.command(protocol.CommandLeave, 0) // It still stores the views.
 	s.Run(5 * time.Second)
 	each(n[3:], (*host).powerOn)
 	s.Run(30 * time.Second)
@@ -195,7 +195,7 @@ func TestAbandonEndsWhenTheInstanceContinues(t *testing.T) {
 	each(n[:6], (*host).powerOff)
 	n[0].powerOn()
 	s.Run(30 * time.Second)
-	n[0].command(protocol.OrderAbandon, 1)
+	n[0].command(protocol.CommandAbandon, 1)
 	s.Run(30 * time.Second)
 	n[0].stopDaemon() // Another founder proposes first.
 	each(n[1:6], (*host).powerOn)
@@ -218,14 +218,14 @@ func TestAbandonOfFutureInstance(t *testing.T) {
 		each(n, (*host).powerOff)
 		each(n[:2], (*host).powerOn)
 		s.Run(30 * time.Second)
-		if n[0].command(protocol.OrderAbandon, first); first == 1 {
+		if n[0].command(protocol.CommandAbandon, first); first == 1 {
 			s.until(s.Now+time.Minute, hasVotes(n[0], 1, n[1]))
 		} else if s.Run(time.Minute); hasVotes(n[0], 1, n[1])() || n[0].hasValidView() {
 			t.Fatal("the founder accepted the number of an instance that has not begun")
 		}
 		s.partition(n[0])
 		s.Run(10 * time.Second)
-		n[1].command(protocol.OrderAbandon, 11)
+		n[1].command(protocol.CommandAbandon, 11)
 		n[2].powerOn()
 		s.Run(time.Minute)
 		if first == 1 {
@@ -253,12 +253,12 @@ func TestJoiningFoundersAbandonNoRunningInstance(t *testing.T) {
 	for i := range 400 {
 		switch i {
 		case 150:
-			command(protocol.OrderLeave, s.leader())
+			command(protocol.CommandLeave, s.leader())
 		case 300:
 			powerCycle(s.leader())
 		}
 		refused = false
-		founders[i%2].command(protocol.OrderAbandon, 1)
+		founders[i%2].command(protocol.CommandAbandon, 1)
 		if s.Run(70 * time.Millisecond); !refused {
 			t.Fatalf("%s abandoned the running instance without --force", founders[i%2].name)
 		}

@@ -23,7 +23,7 @@ func TestAbandonReleasesRecordOnlyForKnownCluster(t *testing.T) {
 	s.Run(10 * time.Second)
 	s.require("instance 2", others[0].record().Instance == 2)
 	old := others[0].identity()
-	abandon := func(h *host) { h.command(protocol.OrderAbandon, 1) }
+	abandon := func(h *host) { h.command(protocol.CommandAbandon, 1) }
 	expect := func(want record.Identity) {
 		s.Run(time.Minute)
 		for _, h := range others {
@@ -79,7 +79,7 @@ func TestAbandonIgnoresClusterThatStatusNoLongerShows(t *testing.T) {
 				s.require("instance 2", h.record().Instance == 2)
 				s.require("no other cluster", h.daemon.Status(h.Clock(), h.registers()).Other.Identity == 0)
 				if abandons {
-					h.command(protocol.OrderAbandon, 1)
+					h.command(protocol.CommandAbandon, 1)
 				}
 			}
 			s.Run(time.Minute)
@@ -111,7 +111,7 @@ func TestAbandonReleasesDifferentLeftovers(t *testing.T) {
 		}
 		s.Run(20*time.Second + time.Duration(delay)*110*time.Millisecond)
 		other := reused[0].daemon.Status(reused[0].Clock(), reused[0].registers()).Other
-		reused[0].command(protocol.OrderAbandon, 1)
+		reused[0].command(protocol.CommandAbandon, 1)
 		if s.Run(RecoveryTime); reused[0].identity() != s.hosts[0].identity() {
 			t.Errorf("delay %d: the founder keeps its leftover record; its status showed %+v", delay, other)
 		}
@@ -149,10 +149,10 @@ func (s scenario) splitAndUnite(abandon uint32, pause time.Duration) {
 	s.Run(time.Minute)
 	s.require("two clusters", lost[0].record().Instance == 2 && lost[0].identity() != kept)
 
-	lost[0].command(protocol.OrderShutdown, 0)
+	lost[0].command(protocol.CommandShutdown, 0)
 	s.Run(pause)
-	command(protocol.OrderJoin, lost...)
-	each(lost, func(h *host) { s.Run(pause); h.command(protocol.OrderAbandon, abandon) })
+	command(protocol.CommandJoin, lost...)
+	each(lost, func(h *host) { s.Run(pause); h.command(protocol.CommandAbandon, abandon) })
 	s.agree(s.hosts, RecoveryTime)
 	s.require("the kept cluster", lost[0].identity() == kept)
 }

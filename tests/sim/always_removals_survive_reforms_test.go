@@ -159,7 +159,7 @@ func TestRemovedNodeHearsFirstView(t *testing.T) {
 	each(dead, (*host).powerOff)
 	var appointee *host
 	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
-		if appointee == nil && h.group == 3 && hasEvent(out, protocol.EventFounded) {
+		if appointee == nil && h.group == 3 && hasEvent(out, protocol.EventBootstrapped) {
 			appointee = h
 			s.dropFrames(without(survivors, h), false)
 			s.partition()

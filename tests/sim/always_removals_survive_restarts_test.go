@@ -147,8 +147,8 @@ func TestRestartReadmitsNoRemovedLeader(t *testing.T) {
 			}
 			rest := s.except(cut, dead)
 			s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
-				for i := range out.Commands {
-					if h == cut && out.Commands[i].Kind == rules.CommandBeat && out.Commands[i].Seq > cut.reg.Committed.Seq {
+				for i := range out.Operations {
+					if h == cut && out.Operations[i].Kind == rules.OperationHeartbeat && out.Operations[i].Seq > cut.reg.Committed.Seq {
 						s.partition(cut, dead)
 					}
 				}
@@ -178,8 +178,8 @@ func removeWhileJoining(t *testing.T, victim int, accepts bool) (scenario, *host
 	cut.powerOn()
 	proposed := false
 	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
-		for _, c := range out.Commands {
-			if !accepts && h == leader && c.Kind == rules.CommandBeat && c.Seq > leader.reg.Committed.Seq {
+		for _, c := range out.Operations {
+			if !accepts && h == leader && c.Kind == rules.OperationHeartbeat && c.Seq > leader.reg.Committed.Seq {
 				s.partition(cut)
 				proposed = true
 			}
@@ -240,8 +240,8 @@ func TestNeededJoinerKeepsItsRegister(t *testing.T) {
 			each(joiners, (*host).powerOn)
 			proposed := false
 			s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
-				for _, c := range out.Commands {
-					if h == leader && c.Kind == rules.CommandBeat && c.Seq > leader.reg.Committed.Seq {
+				for _, c := range out.Operations {
+					if h == leader && c.Kind == rules.OperationHeartbeat && c.Seq > leader.reg.Committed.Seq {
 						s.partition(leader)
 						proposed = true
 					}

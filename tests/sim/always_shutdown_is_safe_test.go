@@ -13,7 +13,7 @@ import (
 
 func TestShutdown(t *testing.T) {
 	s := startGroup(t, 4, 3)
-	s.hosts[3].command(protocol.OrderShutdown, 0)
+	s.hosts[3].command(protocol.CommandShutdown, 0)
 	s.expect("all nodes have left", func() bool { return s.vacant(s.hosts) })
 	s.expectNoDecision(1000)
 	for _, h := range s.hosts {
@@ -32,12 +32,12 @@ func TestNextInstanceWaitsForLeasesAfterShutdown(t *testing.T) {
 			o.Kernel, o.FoundWait, o.Latency = true, max(10*time.Second, 12*interval), 100*time.Microsecond
 			s := startGroupWith(t, o)
 			cut := s.hosts[4]
-			beat := cut.reg.BeatAt
-			s.within(2*interval, func() bool { return cut.reg.BeatAt != beat })
+			heartbeat := cut.reg.HeartbeatAt
+			s.within(2*interval, func() bool { return cut.reg.HeartbeatAt != heartbeat })
 			s.partition(cut)
-			s.hosts[0].command(protocol.OrderShutdown, 0)
+			s.hosts[0].command(protocol.CommandShutdown, 0)
 			s.Run(interval)
-			command(protocol.OrderJoin, s.except(cut)...)
+			command(protocol.CommandJoin, s.except(cut)...)
 			s.agree(s.except(cut), time.Minute)
 		})
 	}
@@ -50,7 +50,7 @@ func TestHiddenShutdownStartsNoSecondInstance(t *testing.T) {
 	few, many := s.hosts[1:3], s.except(s.hosts[1:3]...)
 	s.partition(few...)
 	s.Run(time.Minute)
-	few[0].stepCommand(protocol.OrderShutdown)
+	few[0].stepCommand(protocol.CommandShutdown)
 	s.Run(time.Minute)
 	restartDaemons(few...)
 	s.Run(time.Minute)
@@ -74,7 +74,7 @@ func TestShutdownClosesInstanceOnlyWithQuorumOrForce(t *testing.T) {
 			o.Founders, o.Contacts = 3, 3
 			s := startCluster(t, o)
 			each(s.ranked[7-c.off:], (*host).powerOff)
-			s.ranked[0].mustAccept(protocol.HostInput{Order: protocol.OrderShutdown, Force: c.forced})
+			s.ranked[0].mustAccept(protocol.HostInput{Command: protocol.CommandShutdown, Force: c.forced})
 			s.Run(time.Second)
 			each(s.hosts, (*host).powerOff)
 			each(s.ranked[1:3], (*host).powerOn)
@@ -93,7 +93,7 @@ func TestMinorityShutdownStartsNoSecondInstance(t *testing.T) {
 	founders, rest := s.hosts[:3], s.hosts[3:]
 	s.partition(founders...)
 	s.expectAgreement("the other nodes agree", rest)
-	founders[0].mustAccept(protocol.HostInput{Order: protocol.OrderShutdown, Force: true})
+	founders[0].mustAccept(protocol.HostInput{Command: protocol.CommandShutdown, Force: true})
 	s.expect("the founders have left", func() bool { return s.vacant(founders) })
 	restartDaemons(founders...)
 	s.expectNoDecision(float64(s.FoundWait/s.Interval) / 2)
@@ -109,7 +109,7 @@ func TestShutdownOfRemovedFounderIsIgnored(t *testing.T) {
 	closes, reboots := s.hosts[0], s.hosts[1]
 	s.isolate(closes.id, true)
 	s.expectAgreement("the first founder is removed", s.except(closes))
-	closes.mustAccept(protocol.HostInput{Order: protocol.OrderShutdown, Force: true})
+	closes.mustAccept(protocol.HostInput{Command: protocol.CommandShutdown, Force: true})
 	s.expectNoDecision(10)
 	s.isolate(closes.id, false)
 	reboots.powerOff()
@@ -126,7 +126,7 @@ func TestShutdownOfRemovedFounderStartsNoInstance(t *testing.T) {
 	closes, other, rest := s.hosts[0], s.hosts[1], s.hosts[2:]
 	s.isolate(closes.id, true)
 	s.expectAgreement("the first founder is removed", s.except(closes))
-	closes.mustAccept(protocol.HostInput{Order: protocol.OrderShutdown, Force: true})
+	closes.mustAccept(protocol.HostInput{Command: protocol.CommandShutdown, Force: true})
 	s.expectNoDecision(10)
 	other.powerOff()
 	s.expectAgreement("the second founder is removed", rest)
@@ -136,7 +136,7 @@ func TestShutdownOfRemovedFounderStartsNoInstance(t *testing.T) {
 	s.expectNoDecision(3000)
 	s.net.heal()
 	s.expect("all nodes but the first founder agree", func() bool { return s.agreed(s.except(closes)) && s.ledger.head.instance == 1 })
-	closes.command(protocol.OrderJoin, 0)
+	closes.command(protocol.CommandJoin, 0)
 	s.expectAgreement("the first founder has rejoined", s.hosts)
 }
 
@@ -146,7 +146,7 @@ func TestFounderThatLeftEarlierUndoesNoShutdown(t *testing.T) {
 	s := startWithLeftFounders(t, 1)
 	n := s.hosts
 	n[0].killDaemon()
-	n[3].command(protocol.OrderShutdown, 0)
+	n[3].command(protocol.CommandShutdown, 0)
 	s.Run(time.Second)
 	s.require("a shutdown", s.vacant(n[1:]) && n[2].record().Closed)
 	n[0].startDaemon()
@@ -161,7 +161,7 @@ func TestFounderThatLeftUndoesNoShutdownThatProposerRecorded(t *testing.T) {
 	s := startWithLeftFounders(t, 1)
 	n := s.hosts
 	n[3].killDaemon()
-	n[0].command(protocol.OrderShutdown, 0)
+	n[0].command(protocol.CommandShutdown, 0)
 	s.Run(time.Second)
 	s.require("a shutdown", n[0].record().Closed)
 	each([]*host{n[2], n[4]}, (*host).powerOff)
@@ -178,12 +178,12 @@ func TestEarlierJoinDoesNotUndoShutdown(t *testing.T) {
 		s := startCluster(t, defaultTiming(withThreeFounders(sizes...)))
 		each(s.hosts, func(h *host) { s.isolate(h.id, true) })
 		s.Run(2 * time.Second)
-		command(protocol.OrderJoin, s.hosts...)
+		command(protocol.CommandJoin, s.hosts...)
 		s.Run(time.Second)
 		s.partition()
 		s.agree(s.hosts, RecoveryTime)
 		s.Run(20 * time.Second)
-		s.hosts[0].command(protocol.OrderShutdown, 0)
+		s.hosts[0].command(protocol.CommandShutdown, 0)
 		s.Run(time.Minute)
 		for _, h := range s.hosts {
 			if !h.wasShutDown() {

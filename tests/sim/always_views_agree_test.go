@@ -82,7 +82,7 @@ func reformBehindOldGeneration(t *testing.T, secondView bool) {
 	var x *host
 	s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for _, e := range out.Messages {
-			if m := &e.Message; x == nil && m.Kind == protocol.MessageDecree && len(m.Roster.Seats) == len(g) {
+			if m := &e.Message; x == nil && m.Kind == protocol.MessageReform && len(m.Roster.Entries) == len(g) {
 				x = s.hostOf(e.To)
 				x.starve(3 * time.Second)
 			}
@@ -119,9 +119,9 @@ func reformBehindOldGeneration(t *testing.T, secondView bool) {
 	moved := false
 	s.afterStep = func(h *host, in *protocol.HostInput, out *protocol.HostOutput) {
 		loseNotices(h, in, out)
-		for _, c := range out.Commands {
+		for _, c := range out.Operations {
 			// Side a is a quorum of the proposed view, and side b is a quorum of the decided one.
-			if !moved && h == x && c.Level == 0 && c.Kind == rules.CommandBeat && c.New.Len() == 5 {
+			if !moved && h == x && c.Level == 0 && c.Kind == rules.OperationHeartbeat && c.New.Len() == 5 {
 				moved = true
 				s.splitGroup(all, a, b)
 			}
@@ -175,7 +175,7 @@ func TestOneReinstalledFounderRepeatsNoInstance(t *testing.T) {
 // TestRecoveryOnPromisedNodeBeginsAGeneration runs the recovery on the node that has only promised generation 2.
 func TestRecoveryOnPromisedNodeBeginsAGeneration(t *testing.T) {
 	s, n, seen := startWithPromisedSurvivor(t)
-	n[3].stepCommand(protocol.OrderRecover)
+	n[3].stepCommand(protocol.CommandRecover)
 	s.agree(n[2:], time.Minute)
 	if v := n[3].daemon.view; v.Epoch() <= seen {
 		t.Errorf("the cluster continues with epoch %d in generation %d, after epoch %d", v.Epoch(), v.Top.Generation, seen)
@@ -226,8 +226,8 @@ func TestLostProposalMakesNoReportBinding(t *testing.T) {
 		if h == successor { // The second root misses the request. The third stores it.
 			out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool { return s.hostOf(e.To) == s.ranked[1] })
 		}
-		if h == root && slices.ContainsFunc(out.Commands, func(c rules.Command) bool {
-			return c.Kind == rules.CommandBeat && c.Level == 1 && c.Seq > c.Beats.Committed
+		if h == root && slices.ContainsFunc(out.Operations, func(c rules.Operation) bool {
+			return c.Kind == rules.OperationHeartbeat && c.Level == 1 && c.Seq > c.Heartbeats.Committed
 		}) {
 			each(s.except(root, successor), func(other *host) { s.cut(root.id, other.id, true) })
 		}
@@ -269,9 +269,9 @@ func TestLeavingLeaderReportsStateThatItSends(t *testing.T) {
 	rest[0].powerOn()
 	s.expect("the group has admitted the node", func() bool { return leader.reg.Committed.Members.Len() == 7 })
 	s.Run(s.Interval)
-	command(protocol.OrderLeave, rest...)
+	command(protocol.CommandLeave, rest...)
 	s.Run(s.Interval / 2)
-	command(protocol.OrderLeave, leader)
+	command(protocol.CommandLeave, leader)
 	report := &leader.kernel.Registers[rules.LeaderAt(1)].Below
 	if s.within(3*time.Second, func() bool {
 		g := s.ledger.epochs.latest.Group(8)

@@ -205,7 +205,7 @@ func playOvertakenRestart(t *testing.T, only string) {
 func TestCancelVoteKeepsTheAnchor(t *testing.T) {
 	s, n := startWithBoundFounder(t)
 	s.partition(n[1], n[2])
-	n[1].command(protocol.OrderRecover, 0)
+	n[1].command(protocol.CommandRecover, 0)
 	s.Run(time.Second)
 	if votes := n[1].record().Votes; len(votes) > 0 {
 		t.Fatalf("the founder still has the votes %+v", votes)
@@ -226,7 +226,7 @@ func TestEndedLeaderCancelsNoVote(t *testing.T) {
 	s.agree(s.except(voter), time.Minute)
 	voter.powerOn()
 	s.agree(s.hosts, time.Minute)
-	command(protocol.OrderShutdown, s.root())
+	command(protocol.CommandShutdown, s.root())
 	s.Run(time.Second)
 	s.rejoinAll()
 	hasVoted := func() bool { return len(voter.record().Votes) > 0 }
@@ -234,7 +234,7 @@ func TestEndedLeaderCancelsNoVote(t *testing.T) {
 	s.partition(proposer)
 	s.Run(100 * time.Millisecond)
 	s.require("the founder has voted", hasVoted())
-	voter.stepCommand(protocol.OrderRecover)
+	voter.stepCommand(protocol.CommandRecover)
 	if s.Run(200 * time.Millisecond); !hasVoted() {
 		t.Error("the founder cancelled its vote, although no instance is running")
 	}

@@ -27,7 +27,7 @@ type chanceRemoval struct {
 // noteChance excuses the proposal c for removing members that missed k rounds, if the leader's link loses frames and a
 // single witness has replied in each of those rounds and completes the leader's quorum. The leader cannot distinguish
 // that from a crash. With more witnesses it is too unlikely to excuse.
-func (h *host) noteChance(c *rules.Command, gone rules.Bitmap) {
+func (h *host) noteChance(c *rules.Operation, gone rules.Bitmap) {
 	if h.link.Inbound+h.link.Outbound == 0 || !h.hasSingleWitness(c.New.Or(gone)) {
 		return
 	}

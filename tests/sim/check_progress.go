@@ -135,7 +135,7 @@ func (w *World) awaitSteadyView(core []*host, deadline time.Duration) bool {
 		disagreedAt = w.Now
 		for _, h := range core {
 			if h.wasShutDown() || h.leaving {
-				h.try(protocol.OrderJoin)
+				h.try(protocol.CommandJoin)
 			}
 		}
 		return false
@@ -212,7 +212,7 @@ func (w *World) canSpare(away *host) bool {
 // hasVotesFor reports whether a founder has stored a vote for a proposal of the given host.
 func (w *World) hasVotesFor(proposer *host) bool {
 	return slices.ContainsFunc(w.ranked[:w.Founders], func(h *host) bool {
-		return slices.ContainsFunc(h.record().Votes, func(v record.FoundVote) bool { return v.Proposer == proposer.name })
+		return slices.ContainsFunc(h.record().Votes, func(v record.BootstrapVote) bool { return v.Proposer == proposer.name })
 	})
 }
 

@@ -68,7 +68,7 @@ func (h *host) checkRetry(what string) {
 // proposal is no attempt of its own. A founder without a register cannot probe, so it needs one attempt to learn that
 // no frames arrive, and its turn may come late.
 func (h *host) checkAttempts(before, after *record.InstanceRecord) {
-	hasProposed := slices.ContainsFunc(after.Votes, func(v record.FoundVote) bool { return v.Proposer == h.name })
+	hasProposed := slices.ContainsFunc(after.Votes, func(v record.BootstrapVote) bool { return v.Proposer == h.name })
 	if hasProposed && (after.Tried > before.Tried || after.TriedGeneration > before.TriedGeneration) {
 		h.checkRetry("a number of the top level")
 	}
@@ -80,7 +80,7 @@ func (l *ledger) checkAppointments(c *decision) {
 		return
 	}
 	before := l.rosters[c.previous.proposal.Roster]
-	for _, e := range l.rosters[c.proposal.Roster].Seats {
+	for _, e := range l.rosters[c.proposal.Roster].Entries {
 		if before.At(e.Slot) != nil && before.At(e.Slot).Below.Generation() < e.Below.Generation() {
 			l.w.ranked[0].checkRetry(fmt.Sprint("a generation of group ", e.Slot))
 		}

@@ -35,15 +35,15 @@ type probeRound struct {
 // ballotRecord records what really happened under one ballot of a leader or candidate, and to the probes that preceded
 // it. It is built independently of the tally, so that the checker can verify the daemon's evidence for a removal (G5).
 type ballotRecord struct {
-	ballot        rules.Ballot
-	previous      rules.Ballot // previous is the ballot of the leader that this host followed before.
-	lastBeatAt    rules.Time   // lastBeatAt is when this host accepted the last heartbeat of that leader.
-	lastRound     uint64       // lastRound is the number of the latest round.
-	lastCountedAt rules.Time   // lastCountedAt is when the latest counted round was sent.
-	rounds        [roundsKept]round
-	promised      rules.Bitmap // promised holds the slots whose promise or refusal has arrived.
-	seq           uint64       // seq is the sequence number of the current proposal.
-	carried       int          // carried is the number of rounds that have carried that proposal.
+	ballot          rules.Ballot
+	previous        rules.Ballot // previous is the ballot of the leader that this host followed before.
+	lastHeartbeatAt rules.Time   // lastHeartbeatAt is when this host accepted the last heartbeat of that leader.
+	lastRound       uint64       // lastRound is the number of the latest round.
+	lastCountedAt   rules.Time   // lastCountedAt is when the latest counted round was sent.
+	rounds          [roundsKept]round
+	promised        rules.Bitmap // promised holds the slots whose promise or refusal has arrived.
+	seq             uint64       // seq is the sequence number of the current proposal.
+	carried         int          // carried is the number of rounds that have carried that proposal.
 
 	probes   [16]probeRound // probes holds the latest probe rounds, newest first.
 	answered [rules.Slots]rules.Time
@@ -51,13 +51,13 @@ type ballotRecord struct {
 
 // begin resets the record for a new ballot. It keeps the history of probes.
 func (r *ballotRecord) begin(ballot rules.Ballot, g *rules.Register) {
-	*r = ballotRecord{ballot: ballot, previous: g.BeatBallot, lastBeatAt: g.BeatAt, probes: r.probes, answered: r.answered}
+	*r = ballotRecord{ballot: ballot, previous: g.HeartbeatBallot, lastHeartbeatAt: g.HeartbeatAt, probes: r.probes, answered: r.answered}
 }
 
 // campaign starts the record of a campaign, unless that campaign is already running. A new campaign can reuse the
 // ballot of an earlier one that no peer heard of, if this host followed another leader in between.
 func (r *ballotRecord) campaign(ballot rules.Ballot, g *rules.Register) {
-	if ballot != r.ballot || g.BeatAt > r.lastBeatAt {
+	if ballot != r.ballot || g.HeartbeatAt > r.lastHeartbeatAt {
 		r.begin(ballot, g)
 	}
 }
@@ -70,7 +70,7 @@ func (r *ballotRecord) sent(f *rules.Frame, to rules.Bitmap, g *rules.Register, 
 			copy(r.probes[1:], r.probes[:])
 			r.probes[0] = probeRound{now, to}
 		}
-	case rules.KindBeat:
+	case rules.KindHeartbeat:
 		if f.Ballot != r.ballot {
 			r.begin(f.Ballot, g)
 		}
@@ -103,7 +103,7 @@ func (w *World) carried(p *rules.Proposal) int {
 func (r *ballotRecord) received(reason rules.Reason, from uint16, number uint64, now rules.Time) {
 	x := &r.rounds[number%roundsKept]
 	switch reason {
-	case rules.ReasonEchoTaken, rules.ReasonRelayedEcho:
+	case rules.ReasonReplyTaken, rules.ReasonRelayedReply:
 		if x.number == number {
 			x.heard.Set(from)
 		}
@@ -185,7 +185,7 @@ func (r *ballotRecord) missedProbes(m uint16) (n int) {
 		}
 	}
 	for _, p := range r.probes {
-		if p.asked.Has(m) && p.sent > r.lastBeatAt && p.sent > r.answered[m] && p.sent < last {
+		if p.asked.Has(m) && p.sent > r.lastHeartbeatAt && p.sent > r.answered[m] && p.sent < last {
 			n++
 		}
 	}
@@ -194,7 +194,7 @@ func (r *ballotRecord) missedProbes(m uint16) (n int) {
 
 // checkProposal checks G5 for a view that a daemon has just proposed: a member that answered one of the last k counted
 // rounds must not be removed for silence.
-func (h *host) checkProposal(c *rules.Command) {
+func (h *host) checkProposal(c *rules.Operation) {
 	if c.Level > 0 {
 		return
 	}
@@ -202,7 +202,7 @@ func (h *host) checkProposal(c *rules.Command) {
 	if t := h.tally; t.Away != 0 || t.Ballot != c.Ballot || t.Seq != c.Seq || t.New != c.New {
 		return // The tally refused the command.
 	}
-	if c.Kind != rules.CommandBeat || gone.Empty() || h.w.ledger.alreadyProposed(groupOf(h.reg), c) {
+	if c.Kind != rules.OperationHeartbeat || gone.Empty() || h.w.ledger.alreadyProposed(groupOf(h.reg), c) {
 		return
 	}
 	h.noteChance(c, gone)
@@ -237,7 +237,7 @@ func (h *host) checkAccusations(f *rules.Frame) {
 }
 
 // alreadyProposed reports whether any leader has proposed the same members under this sequence number before.
-func (l *ledger) alreadyProposed(of groupKey, c *rules.Command) bool {
+func (l *ledger) alreadyProposed(of groupKey, c *rules.Operation) bool {
 	for _, members := range l.proposed[viewKey{of, c.Ballot.Generation(), c.Seq}] {
 		if members == c.New {
 			return true
@@ -247,8 +247,8 @@ func (l *ledger) alreadyProposed(of groupKey, c *rules.Command) bool {
 }
 
 // checkRemoval checks the evidence for removing slot m. If pair is set, the group had only two members.
-func (h *host) checkRemoval(c *rules.Command, m uint16, pair bool) {
-	if h.w.OnStale && time.Duration(h.tally.Heard[m].AgentAgeMS)*time.Millisecond > h.w.AgentGrace {
+func (h *host) checkRemoval(c *rules.Operation, m uint16, pair bool) {
+	if h.w.OnStale && time.Duration(h.tally.Heard[m].DaemonAgeMS)*time.Millisecond > h.w.DaemonGrace {
 		return // The member's kernel reports that its daemon has been silent for longer than the configured limit.
 	}
 	name, isMember := "slot "+slots(rules.Of(m)), false
@@ -259,9 +259,9 @@ func (h *host) checkRemoval(c *rules.Command, m uint16, pair bool) {
 		}
 		isMember = other.reg.State == rules.RegisterMember && groupOf(other.reg) == groupOf(h.reg)
 	}
-	k, interval := int(c.Beats.Rounds), c.Beats.Interval()
+	k, interval := int(c.Heartbeats.Rounds), c.Heartbeats.Interval()
 	n, ever := h.led.missed(m, h.reg.Slot, pair, h.Clock(), interval)
-	if at := h.led.answered[m]; !ever && at <= h.led.lastBeatAt && h.w.accused[resignedLeader{groupOf(h.reg), h.led.previous}].Has(m) {
+	if at := h.led.answered[m]; !ever && at <= h.led.lastHeartbeatAt && h.w.accused[resignedLeader{groupOf(h.reg), h.led.previous}].Has(m) {
 		n = max(n, k) // The member missed k rounds of the previous leader, as checkAccusations has verified.
 	}
 	if m == h.led.previous.Slot() && !ever {

@@ -57,7 +57,7 @@ func (l *ledger) electorateIn(of groupKey, c *decision) electorate {
 	e := electorate{level: of.level, hosts: map[uint16]*host{}}
 	if c != nil {
 		e.members = c.proposal.New
-		for _, s := range l.rosters[c.proposal.Roster].Seats {
+		for _, s := range l.rosters[c.proposal.Roster].Entries {
 			e.hosts[s.Slot] = l.w.hostNamed(s.Name)
 		}
 	}

@@ -100,10 +100,10 @@ func (w *World) areQuorum(hosts []*host, voters []record.Voter) bool {
 }
 
 // mayHaveMajority reports whether a majority of the founders has either stored the vote or is missing.
-func (w *World) mayHaveMajority(vote record.FoundVote, missing []*host) bool {
+func (w *World) mayHaveMajority(vote record.BootstrapVote, missing []*host) bool {
 	count := 0
 	for _, h := range w.ranked[:w.Founders] {
-		hasVoted := slices.ContainsFunc(h.record().Votes, func(v record.FoundVote) bool { return reflect.DeepEqual(v, vote) })
+		hasVoted := slices.ContainsFunc(h.record().Votes, func(v record.BootstrapVote) bool { return reflect.DeepEqual(v, vote) })
 		if hasVoted || slices.Contains(missing, h) {
 			count++
 		}

@@ -47,21 +47,21 @@ func TestCheckersDetectCorruptDaemons(t *testing.T) {
 			}
 		}},
 		{"two values for one sequence number", "G1", "two proposals", func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
-			for _, c := range out.Commands {
-				if c.Kind != rules.CommandBeat || c.New.Len() < 5 || c.Beats.Committed != c.Seq {
+			for _, c := range out.Operations {
+				if c.Kind != rules.OperationHeartbeat || c.New.Len() < 5 || c.Heartbeats.Committed != c.Seq {
 					continue
 				}
 				self := rules.Of(c.Ballot.Slot())
 				c.Seq, c.Now = c.Seq+1, 1
 				other := c
 				c.New, c.Old = self, self
-				out.Commands = append(out.Commands, c, other)
+				out.Operations = append(out.Operations, c, other)
 			}
 		}},
 		{"an old view published again", "G2", "after", republishFirstView()},
 		{"a view whose anchor was never decided", "G3", "not an earlier view", func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
-			for i := range out.Commands {
-				if c := &out.Commands[i]; c.Kind == rules.CommandBeat && c.Seq > 1 && c.Old.Len() > 1 {
+			for i := range out.Operations {
+				if c := &out.Operations[i]; c.Kind == rules.OperationHeartbeat && c.Seq > 1 && c.Old.Len() > 1 {
 					c.Old.Clear(c.Old.First())
 				}
 			}
@@ -88,7 +88,7 @@ func TestCheckersDetectCorruptDaemons(t *testing.T) {
 // removeLiveMember proposes a view without the highest member, although there is no evidence against it.
 func removeLiveMember() corruption {
 	type proposed struct {
-		last  rules.Command
+		last  rules.Operation
 		steps int
 	}
 	by := map[*host]*proposed{}
@@ -98,8 +98,8 @@ func removeLiveMember() corruption {
 			p = new(proposed)
 			by[h] = p
 		}
-		for _, c := range out.Commands {
-			if c.Kind == rules.CommandBeat && c.Beats.Committed == c.Seq && c.New.Len() >= 5 {
+		for _, c := range out.Operations {
+			if c.Kind == rules.OperationHeartbeat && c.Heartbeats.Committed == c.Seq && c.New.Len() >= 5 {
 				*p = proposed{last: c}
 			}
 		}
@@ -109,7 +109,7 @@ func removeLiveMember() corruption {
 		c := p.last
 		c.Old, c.Seq, c.Now = c.New, c.Seq+1, 1
 		c.New.Clear(c.New.Next(4))
-		out.Commands = append(out.Commands, c)
+		out.Operations = append(out.Operations, c)
 	}
 }
 
@@ -180,9 +180,9 @@ func TestCheckerDetectsUnsafeLeases(t *testing.T) {
 			}
 		},
 		"leases start at the unconfirmed heartbeat": func(h *host, f *rules.Frame) {
-			if f.Kind == rules.KindBeat && f.Ballot == h.reg.BeatBallot && f.Ask.New.Has(h.reg.Slot) {
+			if f.Kind == rules.KindHeartbeat && f.Ballot == h.reg.HeartbeatBallot && f.Ask.New.Has(h.reg.Slot) {
 				f.Ask.Heard1.Set(h.reg.Slot)
-				h.reg.Echoed[0] = rules.Echoed{Round: f.Round - 1, At: h.Clock()}
+				h.reg.Replied[0] = rules.Replied{Round: f.Round - 1, At: h.Clock()}
 			}
 		},
 	} {
@@ -224,18 +224,18 @@ func TestCheckersDetectCorruptEpochs(t *testing.T) {
 		}, nil},
 		{"an old epoch published again", "G2", "back to", republishFirstEpoch(), crashMember},
 		{"two values for one sequence number", "G1", "has two proposals", func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
-			for _, c := range out.Commands {
-				if c.Kind == rules.CommandBeat && c.Level == 1 && c.Beats.Committed < c.Seq {
+			for _, c := range out.Operations {
+				if c.Kind == rules.OperationHeartbeat && c.Level == 1 && c.Heartbeats.Committed < c.Seq {
 					h.w.Loss = 0.5 // Some members must receive only the second proposal.
-					c.Beats.Digest++
-					out.Commands = append(out.Commands, c)
+					c.Heartbeats.Digest++
+					out.Operations = append(out.Operations, c)
 					return
 				}
 			}
 		}, nil},
 		{"an epoch whose anchor was never decided", "G3", "not an earlier view", func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
-			for i := range out.Commands {
-				if c := &out.Commands[i]; c.Kind == rules.CommandBeat && c.Level == 1 && c.Beats.Committed < c.Seq && c.Seq > 3 {
+			for i := range out.Operations {
+				if c := &out.Operations[i]; c.Kind == rules.OperationHeartbeat && c.Level == 1 && c.Heartbeats.Committed < c.Seq && c.Seq > 3 {
 					c.Old = c.New.Minus(rules.Of(c.New.First()))
 				}
 			}
@@ -243,8 +243,8 @@ func TestCheckersDetectCorruptEpochs(t *testing.T) {
 		{"a second instance during the leases of the first", "G3", "has a valid view of {Instance:1 Generation:1}", nil, forgeShutdown},
 		{"two instances that decide", "G3", "while {Instance:2 Generation:1} is active",
 			func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
-				for i := range out.Commands {
-					out.Commands[i].Beats.LeaseUS = 0
+				for i := range out.Operations {
+					out.Operations[i].Heartbeats.LeaseUS = 0
 				}
 			}, forgeShutdown},
 		{"leases that never expire", "G4", "its view is valid", nil, cutGroupWithLongLeases},
@@ -393,11 +393,11 @@ func cutOffVoters(w scenario) {
 func reuseEpoch(w scenario) {
 	before := w.leaderOf(1, 0).kernel.Registers[3].Promised
 	w.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
-		for i := range out.Commands {
-			c := &out.Commands[i]
-			if c.Kind == rules.CommandBeat && c.Level == 1 && c.Ballot > before && c.Beats.Committed == c.Seq {
+		for i := range out.Operations {
+			c := &out.Operations[i]
+			if c.Kind == rules.OperationHeartbeat && c.Level == 1 && c.Ballot > before && c.Heartbeats.Committed == c.Seq {
 				c.New.Clear(c.New.First())
-				c.Beats.Committed, c.Beats.Epoch, c.Beats.Digest = c.Seq-1, c.Seq-1, c.Beats.Digest+1
+				c.Heartbeats.Committed, c.Heartbeats.Epoch, c.Heartbeats.Digest = c.Seq-1, c.Seq-1, c.Heartbeats.Digest+1
 			}
 		}
 	}
@@ -411,15 +411,15 @@ func reformWithoutRoot(w scenario) {
 	group, done := (root.group+1)%3, map[*host]bool{}
 	w.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		r := h.reg
-		if h.group != group || r.State != rules.RegisterMember || done[h] || h.Clock().Since(r.BeatAt) < 3*r.Calm() {
+		if h.group != group || r.State != rules.RegisterMember || done[h] || h.Clock().Since(r.HeartbeatAt) < 3*r.Calm() {
 			return
 		}
 		done[h] = true
 		self := rules.Of(r.Slot)
-		out.Commands = append(out.Commands, rules.Command{
-			Kind: rules.CommandBeat, Now: 1, Ballot: rules.NewBallot(r.Promised.Generation()+1, 1, r.Slot),
+		out.Operations = append(out.Operations, rules.Operation{
+			Kind: rules.OperationHeartbeat, Now: 1, Ballot: rules.NewBallot(r.Promised.Generation()+1, 1, r.Slot),
 			Seq: r.Accepted.Seq + 1, New: self, Old: self,
-			Beats: rules.Beats{
+			Heartbeats: rules.Heartbeats{
 				Committed: r.Accepted.Seq, Digest: uint64(h.id + 1), Roster: r.Accepted.Roster, GraceNS: uint64(time.Minute),
 				IntervalUS: r.IntervalUS, LeaseUS: r.LeaseUS, Rounds: r.Rounds, Upper: 1,
 			},

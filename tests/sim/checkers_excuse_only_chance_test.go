@@ -79,7 +79,7 @@ func TestChanceExcusesNoRebootedMember(t *testing.T) {
 func TestChanceExcusesNoVacantRegister(t *testing.T) {
 	s := startPartOfGroup(t, 3)
 	first, late := s.hosts[0], s.hosts[3:]
-	first.command(protocol.OrderResign, 0)
+	first.command(protocol.CommandResign, 0)
 	s.expect("another node leads", func() bool { return s.leader() != nil && s.leader() != first })
 	s.expectNoDecision(50)
 	s.leader().link = barelyLossy
@@ -102,8 +102,8 @@ func TestChanceExcusesNoLaterRemoval(t *testing.T) {
 	s.damageLeader(0, barelyLossy)
 	s.isolate(member.id, true)
 	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
-		for _, c := range out.Commands {
-			if h == lead && c.Kind == rules.CommandBeat && !c.New.Has(member.reg.Slot) {
+		for _, c := range out.Operations {
+			if h == lead && c.Kind == rules.OperationHeartbeat && !c.New.Has(member.reg.Slot) {
 				s.partition(lead)
 			}
 		}

@@ -60,17 +60,17 @@ func TestCheckerCountsProbes(t *testing.T) {
 func TestCheckerSeparatesCampaignsWithOneBallot(t *testing.T) {
 	first, second := rules.NewBallot(1, 43, 3), rules.NewBallot(1, 44, 2)
 	own := rules.NewBallot(1, 45, 8)
-	g := rules.Register{BeatBallot: first, BeatAt: 100}
+	g := rules.Register{HeartbeatBallot: first, HeartbeatAt: 100}
 	var r ballotRecord
 	r.campaign(own, &g)
 	r.received(rules.ReasonPromiseTaken, 5, 0, 110)
 	if r.campaign(own, &g); !r.promised.Has(5) {
 		t.Error("a repeated prepare started a new campaign")
 	}
-	g.BeatBallot, g.BeatAt = second, 200
-	if r.campaign(own, &g); r.previous != second || r.lastBeatAt != 200 || !r.promised.Empty() {
+	g.HeartbeatBallot, g.HeartbeatAt = second, 200
+	if r.campaign(own, &g); r.previous != second || r.lastHeartbeatAt != 200 || !r.promised.Empty() {
 		t.Errorf("previous leader %v, last heartbeat at %d, promises from %s; want %v, 200 and none",
-			r.previous, r.lastBeatAt, slots(r.promised), second)
+			r.previous, r.lastHeartbeatAt, slots(r.promised), second)
 	}
 }
 
@@ -89,7 +89,7 @@ func checkRemovalAfter(t *testing.T, rounds uint64, describe func(*round)) bool 
 		*x = round{number: i, sent: h.Clock().Add(-s.Interval), counted: true, asked: rules.Of(0, 1, 2, 3, 4)}
 		describe(x)
 	}
-	h.checkRemoval(&rules.Command{Ballot: h.led.ballot, Beats: h.tally.Beats}, 4, false)
+	h.checkRemoval(&rules.Operation{Ballot: h.led.ballot, Heartbeats: h.tally.Heartbeats}, 4, false)
 	accepted := s.failure == nil
 	s.failure = nil
 	return accepted

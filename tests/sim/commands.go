@@ -21,11 +21,11 @@ func (h *host) submit(in protocol.HostInput, untilStart bool) error {
 		Status: &status, Register: h.reg, Now: h.Clock(), HasGroups: h.w.Top > 0, StaysOut: h.staysOut, UntilStart: untilStart,
 	}
 	if err := check.Refusal(&in); err != nil {
-		h.w.tracef(h.id, "refused", "%d: %v", in.Order, err)
+		h.w.tracef(h.id, "refused", "%d: %v", in.Command, err)
 		return err
 	}
-	if in.Order == protocol.OrderLeave && !untilStart || in.Order == protocol.OrderJoin {
-		h.staysOut = in.Order == protocol.OrderLeave
+	if in.Command == protocol.CommandLeave && !untilStart || in.Command == protocol.CommandJoin {
+		h.staysOut = in.Command == protocol.CommandLeave
 	}
 	h.deliverCommand(in)
 	return nil
@@ -33,29 +33,29 @@ func (h *host) submit(in protocol.HostInput, untilStart bool) error {
 
 // deliverCommand passes a command to the daemon's next step without a check.
 func (h *host) deliverCommand(in protocol.HostInput) {
-	h.w.tracef(h.id, "order", "%d", in.Order)
-	switch in.Order {
-	case protocol.OrderLeave:
+	h.w.tracef(h.id, "order", "%d", in.Command)
+	switch in.Command {
+	case protocol.CommandLeave:
 		h.leaving, h.announcedLeave = true, true
-	case protocol.OrderJoin:
+	case protocol.CommandJoin:
 		h.leaving = false
-	case protocol.OrderShutdown:
+	case protocol.CommandShutdown:
 		h.w.hadShutdown = true
 	}
 	a := &h.daemon
-	a.order, a.abandon, a.force, a.stepRequested = in.Order, in.Abandon, in.Force, true
+	a.command, a.abandon, a.force, a.stepRequested = in.Command, in.Abandon, in.Force, true
 	h.scheduleStep()
 }
 
 // command gives a command that a running daemon must accept. A leave lasts until the daemon's next start.
-func (h *host) command(o protocol.Order, abandon uint32) {
-	h.mustAccept(protocol.HostInput{Order: o, Abandon: abandon})
+func (h *host) command(o protocol.Command, abandon uint32) {
+	h.mustAccept(protocol.HostInput{Command: o, Abandon: abandon})
 }
 
 // mustAccept fails the run if a running daemon refuses the command, because a script would then test nothing.
 func (h *host) mustAccept(in protocol.HostInput) {
 	if err := h.submit(in, true); err != nil && !errors.Is(err, errNoDaemon) {
-		h.w.fail("contract", "%s refuses command %d: %v", h.name, in.Order, err)
+		h.w.fail("contract", "%s refuses command %d: %v", h.name, in.Command, err)
 	}
 }
 
@@ -63,9 +63,9 @@ func (h *host) mustAccept(in protocol.HostInput) {
 func (h *host) tryCommand(in protocol.HostInput) { _ = h.submit(in, true) }
 
 // try is tryCommand for a command without arguments.
-func (h *host) try(o protocol.Order) { h.tryCommand(protocol.HostInput{Order: o}) }
+func (h *host) try(o protocol.Command) { h.tryCommand(protocol.HostInput{Command: o}) }
 
 // tryLeave asks the node to leave until its daemon starts again, or else until an operator tells it to join.
 func (h *host) tryLeave(untilStart bool) {
-	_ = h.submit(protocol.HostInput{Order: protocol.OrderLeave}, untilStart)
+	_ = h.submit(protocol.HostInput{Command: protocol.CommandLeave}, untilStart)
 }

@@ -34,10 +34,10 @@ type host struct {
 	reg     *rules.Register // reg is the register of level 0.
 	tally   *rules.Tally    // tally is the tally of level 0.
 	watched bool            // watched is set while an eventSilence is scheduled.
-	// beatToken identifies the scheduled heartbeat. Events with another token are obsolete.
-	beatToken uint32
-	routes    world.Routes[host]
-	daemon    daemon
+	// heartbeatToken identifies the scheduled heartbeat. Events with another token are obsolete.
+	heartbeatToken uint32
+	routes         world.Routes[host]
+	daemon         daemon
 
 	// acceptsKey is indexed by the number of the key that signs a frame. If it is nil, keys are not checked.
 	acceptsKey []bool
@@ -137,7 +137,7 @@ func (h *host) powerOn() {
 
 func (h *host) NewIncarnation(p rules.Place) uint64 {
 	drawn := rules.IncarnationOf(h.bootID, h.w.rng.Uint32())
-	h.w.command.Incarnation = drawn
+	h.w.operation.Incarnation = drawn
 	if p == 0 {
 		h.newest = drawn
 	}
@@ -173,13 +173,13 @@ func (h *host) receive(fl *flight) {
 		h.w.traceFrame(h, fl, f.Kind, rules.ReasonUnknownKey)
 		return
 	}
-	ask := f.Kind == rules.KindBeat || f.Kind == rules.KindPrepare || f.Kind == rules.KindProbe || f.Kind == rules.KindHandOver
+	ask := f.Kind == rules.KindHeartbeat || f.Kind == rules.KindPrepare || f.Kind == rules.KindProbe || f.Kind == rules.KindHandOver
 	if ask && h.w.beforeRequest != nil {
 		h.w.beforeRequest(h, f)
 	}
 	now, kind, level, from, round := h.Clock(), f.Kind, f.Level, f.From, f.Round // Serve turns a request into its reply.
 	p, o := h.Kernel(level).Serve(now, f)
-	if h.w.afterReply != nil && o.Reason == rules.ReasonEchoTaken {
+	if h.w.afterReply != nil && o.Reason == rules.ReasonReplyTaken {
 		h.w.afterReply(h, p)
 	}
 	if level == 0 {
@@ -228,15 +228,15 @@ func (h *host) Kernel(level uint8) *rules.Kernel {
 // Served runs the checkers on the changed registers, and on the daemon's command if there was one.
 func (h *host) Served(level uint8, commanded bool) {
 	if commanded {
-		by := &h.w.command
+		by := &h.w.operation
 		if h.w.trace != nil {
-			h.w.tracef(h.id, "command", "%s", describeCommand(by))
+			h.w.tracef(h.id, "command", "%s", describeOperation(by))
 		}
-		if by.Kind == rules.CommandAsk && level == 0 {
+		if by.Kind == rules.OperationAsk && level == 0 {
 			h.led.campaign(by.Ballot, h.reg)
 		}
 		h.checkProposal(by)
-		if by.Kind == rules.CommandVacate {
+		if by.Kind == rules.OperationVacate {
 			if by.Place() == 0 {
 				h.lease, h.announcedLeave = leaseRecord{}, h.leaving
 			}
@@ -249,7 +249,7 @@ func (h *host) Served(level uint8, commanded bool) {
 
 func (h *host) ObserveRequest(o *rules.Outgoing) {
 	f := &o.Frame
-	if f.Kind != rules.KindBeat {
+	if f.Kind != rules.KindHeartbeat {
 		h.daemon.sent = f.Sent
 	}
 	if o.Place.Level() == 0 {
@@ -261,14 +261,14 @@ func (h *host) ObserveRequest(o *rules.Outgoing) {
 }
 
 func (h *host) Route(level uint8, r *rules.Roster) {
-	for i := range r.Seats {
-		h.w.seen.named[level].Set(r.Seats[i].Slot)
+	for i := range r.Entries {
+		h.w.seen.named[level].Set(r.Entries[i].Slot)
 	}
 	h.routes.Name(level, r, func(e *rules.Entry) *host { return h.w.hostOf(e.RPC) })
 }
 
 func (h *host) SendFrame(f rules.Frame, to rules.Bitmap) {
-	if h.w.Multicast && f.Level == 0 && f.Kind == rules.KindBeat && to.Len() > 1 {
+	if h.w.Multicast && f.Level == 0 && f.Kind == rules.KindHeartbeat && to.Len() > 1 {
 		for _, other := range h.w.hosts {
 			if other != h && other.group == h.group {
 				h.w.net.send(h, other, f)
@@ -286,19 +286,19 @@ func (h *host) SendFrame(f rules.Frame, to rules.Bitmap) {
 	}
 }
 
-func (h *host) Beat(level uint8) {
+func (h *host) Heartbeat(level uint8) {
 	t := h.kernel.Tallies[level]
-	beats := t.Beating
-	if sent := world.Beat(h, level, !h.w.NoRetries); !sent && t.Beating != beats {
+	heartbeats := t.Heartbeating
+	if sent := world.Heartbeat(h, level, !h.w.NoRetries); !sent && t.Heartbeating != heartbeats {
 		h.w.tracef(h.id, "silent", "heartbeats of level %d end after round %d", level, t.Round)
 	}
 }
 
-// scheduleBeat schedules the next heartbeat. If the kernel paces heartbeats, they are sent regardless of the daemon's
-// state. Otherwise a thread of the daemon paces them. That thread is starved, stopped and killed with the daemon, and
-// it sends nothing while the daemon executes an output.
-func (h *host) scheduleBeat() {
-	h.beatToken++
+// scheduleHeartbeat schedules the next heartbeat. If the kernel paces heartbeats, they are sent regardless of the
+// daemon's state. Otherwise a thread of the daemon paces them. That thread is starved, stopped and killed with the
+// daemon, and it sends nothing while the daemon executes an output.
+func (h *host) scheduleHeartbeat() {
+	h.heartbeatToken++
 	due := h.kernel.Due()
 	if due == rules.MaxTime || !h.hasPacer() {
 		return
@@ -307,8 +307,8 @@ func (h *host) scheduleBeat() {
 	if !h.w.Kernel {
 		at = max(at, h.daemon.starvedUntil)
 	}
-	at += h.w.upto(h.w.BeatDelay)
-	h.schedule(at, eventBeat, h.beatToken)
+	at += h.w.upto(h.w.HeartbeatDelay)
+	h.schedule(at, eventHeartbeat, h.heartbeatToken)
 }
 
 // hasPacer reports whether the kernel or a daemon thread can send heartbeats now. It ignores starvation.
@@ -316,15 +316,15 @@ func (h *host) hasPacer() bool {
 	return h.up && (h.w.Kernel || h.daemon.state == daemonRunning && !h.daemon.busy)
 }
 
-// beatDue sends the heartbeats that are due.
-func (h *host) beatDue(token uint32) {
-	if token != h.beatToken || !h.hasPacer() {
+// heartbeatDue sends the heartbeats that are due.
+func (h *host) heartbeatDue(token uint32) {
+	if token != h.heartbeatToken || !h.hasPacer() {
 		return
 	}
 	if h.w.Kernel || h.daemon.starvedUntil <= h.w.Now {
 		for level := range h.w.Top + 1 {
-			h.Beat(level)
+			h.Heartbeat(level)
 		}
 	}
-	h.scheduleBeat()
+	h.scheduleHeartbeat()
 }

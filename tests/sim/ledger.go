@@ -489,9 +489,9 @@ func (l *ledger) countLiveRemoved(before, v *view.ClusterView) {
 	}
 }
 
-// checkHoldersKnow checks that the holder of a group's slot has confirmed no older view than the epoch contains. A state
-// reaches an epoch only from the slot's holder, so such a report means that a replaced leader has confirmed it. This
-// finds the cause of a G2 violation without the rare changes of root that expose it.
+// checkHoldersKnow checks that the holder of a group's slot has confirmed no older view than the epoch contains. A
+// state reaches an epoch only from the slot's holder, so such a report means that a replaced leader has confirmed it.
+// This finds the cause of a G2 violation without the rare changes of root that expose it.
 func (l *ledger) checkHoldersKnow(c *decision, v *view.ClusterView) {
 	if c == nil {
 		return

@@ -17,16 +17,16 @@ type Moment string
 
 // These are the moments for which an injection can wait.
 const (
-	momentCampaign Moment = "campaign" // A candidate asks for promises.
-	momentElect    Moment = "elect"    // A candidate becomes the leader.
-	momentPropose  Moment = "propose"  // A leader proposes other members.
-	momentDecide   Moment = "decide"   // A leader announces a decision.
-	momentAnchor   Moment = "anchor"   // A leader moves the anchor of its view.
-	momentJoin     Moment = "join"     // A node takes a slot.
-	momentVacate   Moment = "vacate"   // A node discards its register.
-	momentVote     Moment = "vote"     // A founder records its vote for another's proposal of a generation or instance.
-	momentFound    Moment = "found"    // A node starts a generation or an instance.
-	momentAppoint  Moment = "appoint"  // A node takes the slot of its group, in order to re-form that group.
+	momentCampaign  Moment = "campaign" // A candidate asks for promises.
+	momentElect     Moment = "elect"    // A candidate becomes the leader.
+	momentPropose   Moment = "propose"  // A leader proposes other members.
+	momentDecide    Moment = "decide"   // A leader announces a decision.
+	momentAnchor    Moment = "anchor"   // A leader moves the anchor of its view.
+	momentJoin      Moment = "join"     // A node takes a slot.
+	momentVacate    Moment = "vacate"   // A node discards its register.
+	momentVote      Moment = "vote"     // A founder records its vote for another's proposal of a generation or instance.
+	momentBootstrap Moment = "found"    // A node starts a generation or an instance.
+	momentAppoint   Moment = "appoint"  // A node takes the slot of its group, in order to re-form that group.
 )
 
 // isIn reports whether an output that the host has not executed yet contains the moment.
@@ -34,34 +34,34 @@ func (m Moment) isIn(h *host, out *protocol.HostOutput) bool {
 	switch m {
 	case momentElect:
 		return slices.ContainsFunc(out.Events, func(e protocol.Event) bool { return e.Kind == protocol.EventElected })
-	case momentFound:
-		return slices.ContainsFunc(out.Events, func(e protocol.Event) bool { return e.Kind == protocol.EventFounded })
+	case momentBootstrap:
+		return slices.ContainsFunc(out.Events, func(e protocol.Event) bool { return e.Kind == protocol.EventBootstrapped })
 	case momentAppoint:
-		return h.w.leaderOf(0, h.group) != h && slices.ContainsFunc(out.Commands, func(c rules.Command) bool {
-			return c.Kind == rules.CommandJoin && c.Place() == rules.LeaderAt(1)
+		return h.w.leaderOf(0, h.group) != h && slices.ContainsFunc(out.Operations, func(c rules.Operation) bool {
+			return c.Kind == rules.OperationJoin && c.Place() == rules.LeaderAt(1)
 		})
 	case momentVote:
 		return out.Record != nil && len(out.Record.Votes) > len(h.record().Votes) && out.Record.Votes[len(out.Record.Votes)-1].Proposer != h.name
 	}
-	return slices.ContainsFunc(out.Commands, func(c rules.Command) bool { return m.isCommand(&c, h.kernel.Tallies[c.Level]) })
+	return slices.ContainsFunc(out.Operations, func(c rules.Operation) bool { return m.isOperation(&c, h.kernel.Tallies[c.Level]) })
 }
 
-// isCommand reports whether a command is the moment, given the tally that it is about to change.
-func (m Moment) isCommand(c *rules.Command, t *rules.Tally) bool {
-	beats := c.Kind == rules.CommandBeat
+// isOperation reports whether a command is the moment, given the tally that it is about to change.
+func (m Moment) isOperation(c *rules.Operation, t *rules.Tally) bool {
+	heartbeats := c.Kind == rules.OperationHeartbeat
 	switch m {
 	case momentCampaign:
-		return c.Kind == rules.CommandAsk && c.Preparing != 0
+		return c.Kind == rules.OperationAsk && c.Preparing != 0
 	case momentPropose:
-		return beats && c.New != t.New
+		return heartbeats && c.New != t.New
 	case momentDecide:
-		return beats && c.Ballot == t.Ballot && c.Beats.Committed > t.Committed
+		return heartbeats && c.Ballot == t.Ballot && c.Heartbeats.Committed > t.Committed
 	case momentAnchor:
-		return beats && c.Ballot == t.Ballot && c.Seq == t.Seq && c.Old != t.Old
+		return heartbeats && c.Ballot == t.Ballot && c.Seq == t.Seq && c.Old != t.Old
 	case momentJoin:
-		return c.Kind == rules.CommandJoin
+		return c.Kind == rules.OperationJoin
 	case momentVacate:
-		return c.Kind == rules.CommandVacate
+		return c.Kind == rules.OperationVacate
 	}
 	return false
 }
@@ -139,7 +139,7 @@ func drawSmallCluster(r *rand.Rand, seed uint64, groups int) Options {
 	}
 	i := 100 * time.Millisecond
 	o.setTiming(i, time.Duration(1+r.IntN(int(i/10))))
-	o.Jitter, o.BeatDelay = time.Duration(r.IntN(int(i/50))), time.Duration(r.IntN(int(i/20)))
+	o.Jitter, o.HeartbeatDelay = time.Duration(r.IntN(int(i/50))), time.Duration(r.IntN(int(i/20)))
 	o.Kernel, o.Multicast, o.Plan = r.IntN(2) == 0, r.IntN(2) == 0, []Injection{}
 	return o
 }

@@ -17,7 +17,7 @@ import (
 func countUpperMessages(all []sentMessage) map[protocol.MessageKind]int {
 	n := map[protocol.MessageKind]int{}
 	for _, m := range all {
-		if m.Message.Level == 1 || m.Message.Kind == protocol.MessageContent {
+		if m.Message.Level == 1 || m.Message.Kind == protocol.MessageGroupState {
 			n[m.Message.Kind]++
 		}
 	}
@@ -37,14 +37,14 @@ func TestSuccessorMessageCount(t *testing.T) {
 		})
 		// The messages that distribute the new epoch are not part of the change of leader.
 		got := countUpperMessages(slices.DeleteFunc(all, func(m sentMessage) bool {
-			return m.Message.Level == 1 && (m.Message.Kind == protocol.MessageContent || m.Message.Kind == protocol.MessageWant)
+			return m.Message.Level == 1 && (m.Message.Kind == protocol.MessageGroupState || m.Message.Kind == protocol.MessageWant)
 		}))
 		delete(got, protocol.MessageRoster)
 		delete(got, protocol.MessageFetch)
 		if s.Epochs > epochs+1 { // A heartbeat reply overtook the content, so the first epoch removed no node.
 			delete(got, protocol.MessageInvite)
 		}
-		want := map[protocol.MessageKind]int{protocol.MessageJoin: 3, protocol.MessageAnswer: 2, protocol.MessageContent: 1, protocol.MessageHeld: 1}
+		want := map[protocol.MessageKind]int{protocol.MessageJoin: 3, protocol.MessageAnswer: 2, protocol.MessageGroupState: 1, protocol.MessageHeld: 1}
 		if !maps.Equal(got, want) {
 			t.Errorf("after the crash of %s the messages were %v, want %v", gone.name, got, want)
 		}
@@ -94,7 +94,7 @@ func checkMessagesToNewRoot(t *testing.T, interval time.Duration) {
 	asked := 0
 	for _, m := range s.messagesAfterCrash(root) {
 		switch {
-		case m.Message.Kind == protocol.MessageContent && m.Message.Level == 0 && m.by.group != 0:
+		case m.Message.Kind == protocol.MessageGroupState && m.Message.Level == 0 && m.by.group != 0:
 			t.Errorf("%s resends old state of its group", m.by.name)
 		case m.Message.Kind == protocol.MessageJoin && m.To == next.peer.RPC:
 			asked++
@@ -113,7 +113,7 @@ func TestRootSendsStateOncePerHost(t *testing.T) {
 	root, gone := s.leaderOf(1, 0), s.followerIn(3)
 	var to []string
 	for _, m := range append(s.messagesAfterCrash(gone), s.messagesDuring(func() { s.Run(time.Second) })...) {
-		if m.by == root && m.Message.Kind == protocol.MessageContent && m.To[:2] != "g0" {
+		if m.by == root && m.Message.Kind == protocol.MessageGroupState && m.To[:2] != "g0" {
 			to = append(to, m.To)
 		}
 	}
@@ -135,9 +135,9 @@ func TestStateDistributionWaitsForSlot(t *testing.T) {
 	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		out.Messages = slices.DeleteFunc(out.Messages, func(e protocol.Envelope) bool {
 			switch m := &e.Message; {
-			case m.Kind == protocol.MessageContent && m.Level == 1 && heldUp:
+			case m.Kind == protocol.MessageGroupState && m.Level == 1 && heldUp:
 				early++
-			case m.Kind == protocol.MessageContent && m.Level == 1:
+			case m.Kind == protocol.MessageGroupState && m.Level == 1:
 				late++
 			}
 			return heldUp && e.Message.Kind == protocol.MessageJoin

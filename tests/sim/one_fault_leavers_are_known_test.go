@@ -27,7 +27,7 @@ func TestEveryGroupLearnsOfLeaversWithTheEpoch(t *testing.T) {
 			s := startCluster(t, o)
 			leaver, crashed := roles[int(seed)%len(roles)](s), s.ordinaryMemberOf(s.Groups[2])
 			leavers, w := leaversFor(leaver), s.watchLeavers(leaver)
-			leaver.command(protocol.OrderLeave, 0)
+			leaver.command(protocol.CommandLeave, 0)
 			crashed.powerOff()
 			s.agree(s.except(leaver, crashed), 10*time.Second)
 			w.expectKnown(s.except(leaver, crashed), leavers)
@@ -46,7 +46,7 @@ func TestGroupThatLeavesAsAWholeIsReported(t *testing.T) {
 				group := s.hostsIn(s.Groups[3])
 				leavers, w := leaversFor(group...), s.watchLeavers()
 				for _, h := range group {
-					h.command(protocol.OrderLeave, 0)
+					h.command(protocol.CommandLeave, 0)
 					s.Run(gap)
 				}
 				s.agree(s.except(group...), 30*time.Second)
@@ -84,7 +84,7 @@ func TestRestartedDaemonLearnsOfLeavers(t *testing.T) {
 	leaver, observer := s.ordinaryMemberOf(s.Groups[1]), s.ordinaryMemberOf(s.Groups[2])
 	leavers, w := leaversFor(leaver), s.watchLeavers(leaver)
 	observer.killDaemon()
-	leaver.command(protocol.OrderLeave, 0)
+	leaver.command(protocol.CommandLeave, 0)
 	s.expect("the node has left", func() bool { return allShowSize(s.except(leaver, observer), len(s.hosts)-1) })
 	s.Run(time.Second)
 	observer.startDaemon()
@@ -97,9 +97,9 @@ func TestCrashSoonAfterRejoinIsNotGraceful(t *testing.T) {
 	s := startGroup(t, 5, 3)
 	node := s.followers(1)[0]
 	leavers, w := leaversFor(node), s.watchLeavers()
-	node.command(protocol.OrderLeave, 0)
+	node.command(protocol.CommandLeave, 0)
 	s.expect("the node has left", func() bool { return s.agreed(s.except(node)) && node.reg.State == rules.RegisterVacant })
-	node.command(protocol.OrderJoin, 0)
+	node.command(protocol.CommandJoin, 0)
 	s.expectAgreement("the node has rejoined", s.hosts)
 	node.powerOff()
 	s.expectAgreement("the node is removed", s.except(node))
@@ -117,7 +117,7 @@ func TestLeaverOutlastsStall(t *testing.T) {
 					s := startCluster(t, o)
 					root, leaver := s.root(), without(s.hostsIn(7), s.leaderOf(0, 7))[1]
 					leavers, w := leaversFor(leaver), s.watchLeavers(leaver)
-					leaver.command(protocol.OrderLeave, 0)
+					leaver.command(protocol.CommandLeave, 0)
 					r := root.kernel.Registers[rules.SeatAt(1)]
 					s.until(s.Now+5*time.Second, func() bool { return r.Accepted.Seq != r.Committed.Seq })
 					if !lost { // The proposal reaches the voters.
@@ -137,7 +137,7 @@ func TestLeaverOutlastsStall(t *testing.T) {
 // leaveUntilRemoved lets a node leave, and returns when its leader has decided the next view.
 func (s scenario) leaveUntilRemoved(leader, leaver *host) {
 	seq := leader.reg.Committed.Seq
-	leaver.command(protocol.OrderLeave, 0)
+	leaver.command(protocol.CommandLeave, 0)
 	s.until(s.Now+time.Second, func() bool { return leader.reg.Committed.Seq > seq })
 }
 
@@ -174,7 +174,7 @@ func TestSteadyLeaversAreReported(t *testing.T) {
 				nodes := without(s.hostsIn(2), s.leaderOf(0, 2))[3:]
 				leavers, w := leaversFor(nodes...), s.watchLeavers(nodes...)
 				for _, h := range nodes {
-					h.command(protocol.OrderLeave, 0)
+					h.command(protocol.CommandLeave, 0)
 					s.Run(gap)
 				}
 				s.agree(s.except(nodes...), 10*time.Second)
@@ -228,7 +228,7 @@ func TestLeaverIsKnownAlthoughRootCrashes(t *testing.T) {
 			root := s.root()
 			leaver := s.ordinaryMemberOf((root.group + 1) % 3)
 			leavers, w := leaversFor(leaver), s.watchLeavers()
-			leaver.command(protocol.OrderLeave, 0)
+			leaver.command(protocol.CommandLeave, 0)
 			s.Run(delay)
 			root.powerOff()
 			s.Run(10 * time.Second)
@@ -254,9 +254,9 @@ func TestLeaderAndMembersLeaveGracefully(t *testing.T) {
 					leader := s.leaderOf(0, 3)
 					all := append(without(s.hostsIn(3), leader)[:members], leader)
 					leavers, w := leaversFor(all...), s.watchLeavers(all...)
-					command(protocol.OrderLeave, all[:members]...)
+					command(protocol.CommandLeave, all[:members]...)
 					s.Run(gap * interval)
-					command(protocol.OrderLeave, leader)
+					command(protocol.CommandLeave, leader)
 					s.agree(s.except(all...), 30*time.Second)
 					s.Run(time.Second)
 					w.expectKnown(s.except(all...), leavers)

@@ -155,7 +155,7 @@ func TestLossySuccessorDoesNotKeepTheRole(t *testing.T) {
 		bad := s.hosts[1]
 		s.setLoss(bad, 0.2)
 		s.Run(10 * time.Second)
-		s.leader().command(protocol.OrderResign, 0)
+		s.leader().command(protocol.CommandResign, 0)
 		led := time.Duration(0)
 		for range 700 {
 			if s.Run(s.Interval); s.leader() == bad {

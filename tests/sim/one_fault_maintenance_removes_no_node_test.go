@@ -89,7 +89,7 @@ func TestStoppedLeaderResigns(t *testing.T) {
 		s.expectAgreement("all nodes but one agree", s.except(late))
 		s.Run(2 * s.Interval)
 		lead, removals := s.leader(), s.removals()
-		lead.command(protocol.OrderResign, 0)
+		lead.command(protocol.CommandResign, 0)
 		s.expectValidFor(s.Interval/2, s.except(late))
 		lead.killDaemon()
 		s.expectValidFor(20*s.Interval, s.except(late))
@@ -112,7 +112,7 @@ func TestRootResigns(t *testing.T) {
 		s := startCluster(t, kernelPaced(multiGroup(groups, 4)))
 		root := s.leaderOf(1, 0)
 		clear(s.ledger.epochs.liveRemoved)
-		root.command(protocol.OrderResign, 0)
+		root.command(protocol.CommandResign, 0)
 		s.Run(s.Interval / 2)
 		root.killDaemon()
 		s.Run(50 * s.Interval)
@@ -136,7 +136,7 @@ func TestGroupKeepsLeaderWhenAllDaemonsStop(t *testing.T) {
 		s := startGroupWith(t, kernelPaced(defaults(seed)))
 		s.Run(2 * s.Interval)
 		for _, h := range s.hosts {
-			h.command(protocol.OrderResign, 0)
+			h.command(protocol.CommandResign, 0)
 			s.expectValidFor(time.Duration(seed)*s.Interval/20, s.hosts)
 			h.killDaemon()
 		}
@@ -190,14 +190,14 @@ var oldKey, bothKeys, nextKey = rules.KeyIDs{0x10}, rules.KeyIDs{0x10, 0x21}, ru
 // accepts[i] is true.
 func (h *host) readKeys(advertised rules.KeyIDs, accepts ...bool) {
 	h.acceptsKey = accepts
-	c := rules.Command{Kind: rules.CommandKeys, Keys: advertised}
+	c := rules.Operation{Kind: rules.OperationKeys, Keys: advertised}
 	if advertised[1] != 0 {
 		c.Newest = 1
 	}
 	if advertised[0] == 0 {
 		c.Key = 1
 	}
-	h.applyCommand(c)
+	h.applyOperation(c)
 	h.daemon.stepRequested = true // The daemon steps after it has read the file.
 	h.scheduleStep()
 }

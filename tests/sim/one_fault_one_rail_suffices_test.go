@@ -94,13 +94,13 @@ func TestRailIsRestoredInNextInstance(t *testing.T) {
 	follower := s.hosts[4]
 	restartDaemons(follower) // Its first check of the rails sees a high round.
 	s.Run(100 * time.Millisecond)
-	ballot := follower.reg.BeatBallot
+	ballot := follower.reg.HeartbeatBallot
 
-	s.leader().command(protocol.OrderShutdown, 0)
+	s.leader().command(protocol.CommandShutdown, 0)
 	s.Run(200 * time.Millisecond)
-	command(protocol.OrderJoin, s.hosts...)
+	command(protocol.CommandJoin, s.hosts...)
 	s.agree(s.hosts, time.Minute)
-	s.require("a new instance with the same ballot", follower.reg.Instance == 2 && follower.reg.BeatBallot == ballot)
+	s.require("a new instance with the same ballot", follower.reg.Instance == 2 && follower.reg.HeartbeatBallot == ballot)
 	s.cutRail(1, follower, true)
 	s.expect("the follower reports the lost rail", func() bool { return !follower.lostRails()[1].Empty() })
 	s.cutRail(1, follower, false)
@@ -146,7 +146,7 @@ func TestRejoinRestoresNoDeadRail(t *testing.T) {
 		}
 		follower.leaveUntilJoin()
 		s.Run(away)
-		command(protocol.OrderJoin, follower)
+		command(protocol.CommandJoin, follower)
 		s.agree(s.hosts, time.Minute)
 		s.Run(5 * time.Second)
 	}
@@ -159,7 +159,7 @@ func TestNodeThatLeftShowsNoLostRail(t *testing.T) {
 	follower := s.followers(1)[0]
 	s.cutRail(1, follower, true)
 	s.expect("the follower reports the lost rail", func() bool { return !follower.lostRails()[1].Empty() })
-	command(protocol.OrderLeave, follower)
+	command(protocol.CommandLeave, follower)
 	s.Run(3 * time.Second)
 	s.cutRail(1, follower, false)
 	if s.Run(time.Minute); !follower.lostRails()[1].Empty() {

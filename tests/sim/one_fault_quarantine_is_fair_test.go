@@ -60,9 +60,9 @@ func TestQuarantineCountSurvivesLeavesAndLeaders(t *testing.T) {
 	var gone []*host
 	for crashes := 1; crashes <= 3; crashes++ {
 		gone = append(gone, s.leaderOf(0, 1))
-		command(protocol.OrderLeave, victim, s.leaderOf(0, 1))
+		command(protocol.CommandLeave, victim, s.leaderOf(0, 1))
 		s.Run(3 * time.Second)
-		command(protocol.OrderJoin, victim)
+		command(protocol.CommandJoin, victim)
 		s.agree(s.except(gone...), 5*time.Second)
 		s.Run(3 * time.Second)
 		victim.powerOff()

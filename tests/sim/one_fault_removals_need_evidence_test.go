@@ -81,7 +81,7 @@ func TestAccusedMemberStaysIfItAnswers(t *testing.T) {
 	lead.stopDaemon()
 	s.cutBoth(lead, cutOff)
 	s.expect("the leader's kernel resigns", func() bool { return lead.tally.Away != 0 })
-	if b := lead.tally.Fallen; b != slotsOf(cutOff) {
+	if b := lead.tally.Failed; b != slotsOf(cutOff) {
 		t.Fatalf("fallen: %s", slots(b))
 	}
 	s.expect("another node leads", func() bool { l := s.leader(); return l != nil && l != lead })
@@ -145,18 +145,18 @@ func TestProbesOfEarlierSilenceAreNoEvidence(t *testing.T) {
 	member.stopDaemon()
 	s.isolate(member.id, true)
 	old.stopDaemon()
-	s.runAfterLastBeat(successor, 5.5) // The successor sends three rounds of probes.
+	s.runAfterLastHeartbeat(successor, 5.5) // The successor sends three rounds of probes.
 
 	successor.stopDaemon()
 	s.isolate(member.id, false)
-	before, last := member.reg.BeatAt, successor.reg.BeatAt
+	before, last := member.reg.HeartbeatAt, successor.reg.HeartbeatAt
 	old.contDaemon()
 	s.until(s.Now+2*s.Interval, func() bool {
-		return old.tally.Heard[member.reg.Slot].EchoAt.Since(before) > 0 && member.reg.BeatAt > before && successor.reg.BeatAt > last
+		return old.tally.Heard[member.reg.Slot].ReplyAt.Since(before) > 0 && member.reg.HeartbeatAt > before && successor.reg.HeartbeatAt > last
 	})
 	old.stopDaemon()
 	s.isolate(member.id, true)
-	s.runAfterLastBeat(successor, 6.2)
+	s.runAfterLastHeartbeat(successor, 6.2)
 
 	successor.contDaemon()
 	s.expect("the successor leads", func() bool { return s.leader() == successor })
@@ -176,7 +176,7 @@ func TestProbesCountFromSendTime(t *testing.T) {
 	old, successor, removals := s.leader(), s.successor(), s.removals()
 	s.isolate(old.id, true)
 	old.stopDaemon()
-	s.runAfterLastBeat(successor, 4.5)
+	s.runAfterLastHeartbeat(successor, 4.5)
 	s.isolate(old.id, false)
 	for _, h := range s.except(old) { // The old leader answers, but slightly later than the other members.
 		s.clog(old.id, h.id, 2*s.Interval)
@@ -184,7 +184,7 @@ func TestProbesCountFromSendTime(t *testing.T) {
 	s.Preempt, s.PreemptMax = 1, time.Nanosecond
 	s.until(s.Now+s.Interval, func() bool { return successor.daemon.busy })
 	s.Preempt = 0
-	successor.starve(successor.clock.When(successor.reg.BeatAt) + s.Interval*61/10 - s.Now)
+	successor.starve(successor.clock.When(successor.reg.HeartbeatAt) + s.Interval*61/10 - s.Now)
 	s.expect("the successor leads", func() bool { return s.leader() == successor })
 	s.Run(50 * s.Interval)
 	if s.failure != nil || len(removals()) != 0 {

@@ -95,13 +95,13 @@ func (w *World) followProcedure(founders []*host) {
 	w.tracef(h.id, "operator", "%s", code)
 	switch {
 	case code == awaiting.Quorum && w.Top == 0:
-		h.tryCommand(protocol.HostInput{Order: protocol.OrderShutdown, Force: true})
+		h.tryCommand(protocol.HostInput{Command: protocol.CommandShutdown, Force: true})
 		w.Run(time.Second)
 		w.rejoinAll()
 	case code == awaiting.Quorum, code == awaiting.Isolated, code == awaiting.SeatsQuorum:
 		w.removeLostVoters(h, founders)
 	case code == awaiting.Vote:
-		h.try(protocol.OrderRecover)
+		h.try(protocol.CommandRecover)
 	case code == awaiting.InstanceNotOver:
 		w.abandonInstance(founders)
 	case code == awaiting.Founders:
@@ -120,9 +120,9 @@ func (w *World) removeLostVoters(h *host, founders []*host) {
 	}
 	switch other := slices.IndexFunc(w.hosts, hasSeat); {
 	case hasSeat(h):
-		h.try(protocol.OrderRecover)
+		h.try(protocol.CommandRecover)
 	case other >= 0:
-		w.hosts[other].try(protocol.OrderRecover)
+		w.hosts[other].try(protocol.CommandRecover)
 	case 2*len(founders) <= w.Founders:
 		w.replaceLostFounders()
 	default:
@@ -132,7 +132,7 @@ func (w *World) removeLostVoters(h *host, founders []*host) {
 
 func (w *World) abandonInstance(founders []*host) {
 	for _, founder := range founders {
-		founder.tryCommand(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: w.ledger.head.instance})
+		founder.tryCommand(protocol.HostInput{Command: protocol.CommandAbandon, Abandon: w.ledger.head.instance})
 	}
 }
 

@@ -22,7 +22,7 @@ func drawProfiles(seed uint64) Options {
 	const shortest = 10 * time.Millisecond
 	longest := o.Interval
 	o.setTiming(shortest, time.Duration(1+r.IntN(int(shortest/2)))) // The network must be fast enough for every profile.
-	o.Interval, o.Jitter, o.BeatDelay = longest, o.Latency, o.Latency
+	o.Interval, o.Jitter, o.HeartbeatDelay = longest, o.Latency, o.Latency
 	o.Drift, o.Steady = pick[uint64](r, 0, 50_000), 3*time.Second
 	if r.IntN(3) == 0 {
 		o.Class = Starve
@@ -68,6 +68,6 @@ func (h *host) changeProfile(p *Profile, stopping time.Duration) {
 		restart()
 		return
 	}
-	h.command(protocol.OrderResign, 0)
+	h.command(protocol.CommandResign, 0)
 	h.w.After(stopping, restart)
 }

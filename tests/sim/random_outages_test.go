@@ -19,7 +19,7 @@ var verbs = map[string]func(*host){
 	"off":   (*host).powerOff,
 	"on":    (*host).powerOn,
 	"leave": (*host).leaveUntilJoin,
-	"join":  func(h *host) { h.command(protocol.OrderJoin, 0) },
+	"join":  func(h *host) { h.command(protocol.CommandJoin, 0) },
 }
 
 // playOutage runs the steps of an outage and requires all hosts to agree soon afterward. An unaffected host must keep

@@ -475,7 +475,7 @@ func kindNamed(name string) Kind {
 // pass without injecting the faults that wait for it.
 func TestEveryMomentTriggersFaults(t *testing.T) {
 	missing := []Moment{
-		momentCampaign, momentElect, momentPropose, momentDecide, momentAnchor, momentJoin, momentVacate, momentVote, momentFound,
+		momentCampaign, momentElect, momentPropose, momentDecide, momentAnchor, momentJoin, momentVacate, momentVote, momentBootstrap,
 		momentAppoint,
 	}
 	watch := func(line string) {

@@ -262,10 +262,10 @@ func TestShutdownIsRememberedAfterFounderLeft(t *testing.T) {
 	s := startCluster(t, o)
 	founders := s.ranked[:3]
 	transfer := func() {
-		s.leaderOf(1, 0).command(protocol.OrderResign, 0)
+		s.leaderOf(1, 0).command(protocol.CommandResign, 0)
 		s.Run(5 * time.Second)
 	}
-	founders[0].command(protocol.OrderLeave, 0)
+	founders[0].command(protocol.CommandLeave, 0)
 	s.Run(15 * time.Second)
 	transfer()
 	transfer()
@@ -275,7 +275,7 @@ func TestShutdownIsRememberedAfterFounderLeft(t *testing.T) {
 	last.powerOn()
 	s.Run(15 * time.Second)
 	transfer()
-	founders[1].command(protocol.OrderShutdown, 0)
+	founders[1].command(protocol.CommandShutdown, 0)
 	s.Run(10 * time.Second)
 
 	each(s.hosts, (*host).powerOff)
@@ -294,11 +294,11 @@ func TestFounderThatLeftHelpsRestartAfterMissedShutdown(t *testing.T) {
 	o.Hosts, o.Kernel, o.Disk = 6, true, 20*time.Millisecond
 	s := startGroupWith(t, o)
 	n := s.hosts
-	n[1].command(protocol.OrderLeave, 0)
+	n[1].command(protocol.CommandLeave, 0)
 	s.Run(3 * time.Second)
 	rest := s.except(n[1], n[5])
 	s.partition(n[5])
-	n[5].command(protocol.OrderShutdown, 0)
+	n[5].command(protocol.CommandShutdown, 0)
 	s.Run(time.Minute)
 	s.partition()
 	s.agree(rest, time.Minute)

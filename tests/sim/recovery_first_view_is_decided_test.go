@@ -22,7 +22,7 @@ func TestLostFirstRosterIsResent(t *testing.T) {
 	founded, lost := 0, 0
 	s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for i := range out.Events {
-			if e := &out.Events[i]; e.Kind == protocol.EventFounded && e.Level == 1 {
+			if e := &out.Events[i]; e.Kind == protocol.EventBootstrapped && e.Level == 1 {
 				founded++
 			}
 		}
@@ -105,7 +105,7 @@ func TestRecoveryIfProposerDiesAfterFirstRoster(t *testing.T) {
 				if shutdown {
 					s.agree(s.hosts, time.Minute)
 					s.Run(5 * time.Second)
-					s.ranked[1].command(protocol.OrderShutdown, 0)
+					s.ranked[1].command(protocol.CommandShutdown, 0)
 					s.Run(3 * time.Second)
 					s.rejoinAll()
 				}

@@ -43,9 +43,9 @@ func TestRefusedLeaderStopsHeartbeats(t *testing.T) {
 	majority := s.except(old, awake)
 	old.stopDaemon()
 	s.cutBetween(majority, []*host{old, awake})
-	old.beatToken++ // Cancel the scheduled heartbeat.
-	s.runAfterLastBeat(awake, 3)
-	old.scheduleBeat()
+	old.heartbeatToken++ // Cancel the scheduled heartbeat.
+	s.runAfterLastHeartbeat(awake, 3)
+	old.scheduleHeartbeat()
 	promisedCandidate := func() bool {
 		for _, h := range majority {
 			if h.reg.Promised == old.tally.Ballot {
@@ -73,7 +73,7 @@ func TestStaleLeaderIsReplaced(t *testing.T) {
 		s.Kernel = kernel
 		stale, removals := s.leader(), s.removals()
 		stale.stopDaemon()
-		s.Run(s.AgentGrace)
+		s.Run(s.DaemonGrace)
 		s.expect("leadership moves", func() bool { l := s.leader(); return l != nil && l != stale })
 		stale.contDaemon()
 		s.expectAgreement("all agree again", s.hosts)
@@ -124,7 +124,7 @@ func TestLeaderResignsDespiteUnevenRounds(t *testing.T) {
 		o.setTiming(200*time.Microsecond, 100*time.Microsecond)
 		s := startGroupWith(t, o)
 		s.Run(300 * time.Millisecond)
-		s.BeatDelay = late
+		s.HeartbeatDelay = late
 		lead, victim := s.leader(), s.followers(1)[0]
 		lead.stopDaemon()
 		victim.powerOff()
@@ -150,9 +150,9 @@ func TestResignedBallotStaysSilent(t *testing.T) {
 	lead.contDaemon()
 	s.expectNoDecision(2)
 	for _, h := range others {
-		if h.reg.BeatBallot != given || h.reg.BeatRound != round || h.reg.Away == 0 || h.reg.Accused != gone {
+		if h.reg.HeartbeatBallot != given || h.reg.HeartbeatRound != round || h.reg.Away == 0 || h.reg.Accused != gone {
 			t.Errorf("%s accepted round %d of %v after round %d of %v, and has the failed slots %s",
-				h.name, h.reg.BeatRound, h.reg.BeatBallot, round, given, slots(h.reg.Accused))
+				h.name, h.reg.HeartbeatRound, h.reg.HeartbeatBallot, round, given, slots(h.reg.Accused))
 		}
 	}
 	each(others, (*host).contDaemon)

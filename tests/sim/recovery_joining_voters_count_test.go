@@ -18,7 +18,7 @@ func TestJoiningVoterContinuesFromTheViewThatAddsIt(t *testing.T) {
 	each(n[:2], (*host).powerOn)
 	s.agree(n[:2], time.Minute)
 	s.Run(5 * time.Second)
-	command(protocol.OrderResign, founder)
+	command(protocol.CommandResign, founder)
 	s.runTo("the transfer", func() bool { return s.leader() == leader })
 	founder.slowDisk = s.FoundWait // The first two hosts remain the anchor.
 	n[2].powerOn()

@@ -206,14 +206,19 @@ func TestWorkWhileNodesAreAwaited(t *testing.T) {
 	must.Suite(t, "long")
 	for name, work := range map[string]func(s scenario, rest []*host) []*host{
 		"shutdown": func(s scenario, rest []*host) []*host {
-			rest[0].try(protocol.OrderShutdown)
+			rest[0].try(protocol.CommandShutdown)
 			s.Run(6 * time.Second)
 			s.require("that all have left", s.vacant(rest))
 			s.rejoinAll()
 			return rest
 		},
 		"rolling restart": func(s scenario, rest []*host) []*host {
-			each(rest, func(h *host) { h.try(protocol.OrderResign); s.Run(time.Second); restartDaemons(h); s.Run(time.Second) })
+			each(rest, func(h *host) {
+				h.try(protocol.CommandResign)
+				s.Run(time.Second)
+				restartDaemons(h)
+				s.Run(time.Second)
+			})
 			return rest
 		},
 		"restart of all daemons":  func(s scenario, rest []*host) []*host { restartDaemons(rest...); return rest },

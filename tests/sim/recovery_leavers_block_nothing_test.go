@@ -21,7 +21,7 @@ func TestLeave(t *testing.T) {
 			leaver = s.leader()
 		}
 		gone := slotsOf(leaver)
-		leaver.command(protocol.OrderLeave, 0)
+		leaver.command(protocol.CommandLeave, 0)
 		s.expectAgreement("the other nodes agree", s.except(leaver))
 		if r := removals(); len(r) != 1 || r[0].gone != gone {
 			t.Fatalf("removals %+v, want one of %s", r, slots(gone))
@@ -30,7 +30,7 @@ func TestLeave(t *testing.T) {
 		if leaver.reg.State != rules.RegisterVacant {
 			t.Errorf("%s has left, but its register is in state %d", leaver.name, leaver.reg.State)
 		}
-		leaver.command(protocol.OrderJoin, 0)
+		leaver.command(protocol.CommandJoin, 0)
 		s.expectAgreement("the node has rejoined", s.hosts)
 	}
 }
@@ -43,9 +43,9 @@ func TestLastMemberAnnouncesRemovalBeforeLeaving(t *testing.T) {
 	s := startGroupWith(t, o)
 	last, leaver := s.leader(), s.followers(1)[0]
 	s.Loss = 1 // Only frames are dropped, so leave messages still arrive.
-	leaver.command(protocol.OrderLeave, 0)
+	leaver.command(protocol.CommandLeave, 0)
 	s.expect("the follower is removed", func() bool { return last.reg.Committed.Members == slotsOf(last) })
-	last.command(protocol.OrderLeave, 0)
+	last.command(protocol.CommandLeave, 0)
 	s.Run(2 * s.Interval)
 	s.Loss = 0
 	s.expect("both nodes have left", func() bool {
@@ -65,9 +65,9 @@ func TestAllVotersLeave(t *testing.T) {
 			s.awaitBalancedSeats()
 		}
 		leavers := s.voters()
-		command(protocol.OrderLeave, leavers...)
+		command(protocol.CommandLeave, leavers...)
 		s.agree(s.except(leavers...), 30*time.Second)
-		command(protocol.OrderJoin, leavers...)
+		command(protocol.CommandJoin, leavers...)
 		s.agree(s.hosts, 30*time.Second)
 		if i := s.hosts[0].daemon.view.Instance; i != 1 {
 			t.Errorf("seed %d: the cluster ended and restarted as instance %d", seed, i)
@@ -83,7 +83,7 @@ func TestAllNodesLeaveAndRejoin(t *testing.T) {
 		s := startCluster(t, o)
 		each(s.hosts, (*host).leaveUntilJoin)
 		s.Run(time.Duration(seed) * time.Second)
-		command(protocol.OrderJoin, s.hosts...)
+		command(protocol.CommandJoin, s.hosts...)
 		s.agree(s.hosts, 30*time.Second)
 	}
 }
@@ -116,7 +116,7 @@ func TestLeavingVoterBlocksNoRemoval(t *testing.T) {
 		s.expect("the founders have crashed", func() bool { return !founders[0].up })
 		s.afterDecision = nil
 		s.Run(time.Duration(rounds) * s.Interval)
-		leaver.command(protocol.OrderLeave, 0)
+		leaver.command(protocol.CommandLeave, 0)
 		gone := append(founders, first)
 		// The crashes cannot have been detected yet, so the voter is released and too few voters remain.
 		if rounds < 2 {
@@ -138,7 +138,7 @@ func TestCanceledDepartureEnds(t *testing.T) {
 		each(founders, (*host).powerOff)
 		s.expectAgreement("the founders are removed", s.except(founders...))
 		leavers := s.ranked[5:]
-		command(protocol.OrderLeave, leavers...)
+		command(protocol.CommandLeave, leavers...)
 		s.Run(25 * time.Second)
 		for _, h := range leavers {
 			if !s.leader().reg.Committed.Members.Has(h.reg.Slot) || !s.leader().tally.Withheld.Has(h.reg.Slot) {
@@ -146,7 +146,7 @@ func TestCanceledDepartureEnds(t *testing.T) {
 			}
 		}
 		if canceled {
-			command(protocol.OrderJoin, leavers...)
+			command(protocol.CommandJoin, leavers...)
 			s.agree(s.except(founders...), 20*time.Second)
 			leavers = nil
 		}
@@ -189,9 +189,9 @@ func TestLeaverStaysWhileOnlyItKnowsTheView(t *testing.T) {
 	o.Rounds = 32 // The remaining member must stay in the view while it is cut off.
 	s := startGroupWith(t, o)
 	first := s.leader()
-	first.command(protocol.OrderLeave, 0)
+	first.command(protocol.CommandLeave, 0)
 	s.expectAgreement("another node leads", s.except(first))
-	first.command(protocol.OrderJoin, 0)
+	first.command(protocol.CommandJoin, 0)
 	// Its slot is lower than the leader's, so it breaks the tie in a group of these two.
 	s.expectAgreement("the node has rejoined", s.hosts)
 
@@ -206,9 +206,9 @@ func TestLeaverStaysWhileOnlyItKnowsTheView(t *testing.T) {
 	s.expect("the node has joined", func() bool { return leader.reg.Committed.Members.Len() == 4 })
 	leaver := s.except(leader, stays, knows)[0]
 	slot := leaver.reg.Slot
-	leaver.command(protocol.OrderLeave, 0)
+	leaver.command(protocol.CommandLeave, 0)
 	s.until(s.Now+s.timeout(), func() bool { return !leader.reg.Committed.Members.Has(slot) })
-	knows.command(protocol.OrderLeave, 0)
+	knows.command(protocol.CommandLeave, 0)
 	s.Run(20 * s.Interval)
 	s.isolate(stays.id, true)
 	s.Run(25 * s.Interval) // The leaving node's lease ends meanwhile.
@@ -235,7 +235,7 @@ func TestLeaverDoesNotWaitForLaterLeavers(t *testing.T) {
 	s := startGroupWith(t, o)
 	leavers, began := s.hosts[4:], s.Now
 	for _, h := range leavers {
-		h.command(protocol.OrderLeave, 0)
+		h.command(protocol.CommandLeave, 0)
 		s.Run(300 * time.Millisecond)
 	}
 	if first := leavers[0]; first.reg.State != rules.RegisterVacant {
@@ -271,7 +271,7 @@ func removeRepresentative(t *testing.T, seed uint64, meanwhile func(*host)) (s s
 func TestRemovedRepresentativeCompletesLeave(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			s, former := removeRepresentative(t, seed, func(h *host) { h.command(protocol.OrderLeave, 0) })
+			s, former := removeRepresentative(t, seed, func(h *host) { h.command(protocol.CommandLeave, 0) })
 			slot := former.kernel.Registers[rules.LeaderAt(1)]
 			if !s.within(time.Minute, func() bool { return slot.State == rules.RegisterVacant }) {
 				t.Errorf("%s still has its register at level 1 after a minute: %s", former.name, former.status().Awaiting)
@@ -291,7 +291,7 @@ func TestLeaveLastsAsLongAsItsFile(t *testing.T) {
 	powerCycle(withDisk, diskless)
 	s.Run(RecoveryTime)
 	s.agree(s.except(withDisk), time.Second)
-	withDisk.command(protocol.OrderJoin, 0)
+	withDisk.command(protocol.CommandJoin, 0)
 	s.agree(n, RecoveryTime)
 }
 
@@ -304,7 +304,7 @@ func TestNodeRejoinsAfterAllFoundersHaveLeft(t *testing.T) {
 			s := startCluster(t, o)
 			for i, h := range s.ranked[:3] {
 				s.Run(10 * time.Second)
-				h.command(protocol.OrderLeave, 0)
+				h.command(protocol.CommandLeave, 0)
 				s.agree(s.ranked[i+1:], time.Minute)
 			}
 			for _, h := range s.ranked[3:] {

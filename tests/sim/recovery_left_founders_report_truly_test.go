@@ -15,11 +15,11 @@ func TestLeftFounderReportsNoRunningFounderAsMissing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := startCluster(t, defaultTiming(withThreeFounders(sizes...)))
 			s.Run(3 * time.Second)
-			command(protocol.OrderShutdown, s.root())
+			command(protocol.CommandShutdown, s.root())
 			s.Run(10 * time.Second)
 			waiting := s.ranked[3]
 			powerCycle(waiting)
-			command(protocol.OrderJoin, waiting)
+			command(protocol.CommandJoin, waiting)
 			s.Run(20 * time.Second)
 			if got := waiting.status(); got.AwaitingCode != awaiting.FounderLeft || strings.Contains(got.Awaiting, "missing") {
 				t.Errorf("all founders answer, but %s awaits %s: %s", waiting.name, got.AwaitingCode, got.Awaiting)

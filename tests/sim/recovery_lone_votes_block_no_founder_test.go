@@ -24,7 +24,7 @@ func TestFoundersWithoutAVoteReplaceTheInstance(t *testing.T) {
 			proposer.powerOff()
 			s.until(s.Now+s.Interval, func() bool { return dropProposalsTo(others...) })
 			if leaves {
-				command(protocol.OrderLeave, voter)
+				command(protocol.CommandLeave, voter)
 				members = without(members, voter)
 			}
 			s.agree(members, RecoveryTime)

@@ -102,7 +102,7 @@ func TestRootAwaitsNoWriteAfterMostHeadsHaveLeft(t *testing.T) {
 	rack[2].powerOff()
 	seat := root.kernel.Registers[rules.SeatAt(1)]
 	s.runTo("a proposal", func() bool { return seat.Accepted.Seq > seat.Committed.Seq })
-	command(protocol.OrderLeave, others...)
+	command(protocol.CommandLeave, others...)
 	s.Run(5 * time.Second)
 	s.require("a view with one seat", rules.Voters(1, s.ledger.head.proposal.New).Len() == 1)
 	rack[2].powerOn()
@@ -122,7 +122,7 @@ func TestHeadThatHasLeftBeginsNoGeneration(t *testing.T) {
 	if r := heads[0].record(); r.TriedGeneration != 1 {
 		t.Errorf("the last head node has tried generation %d", r.TriedGeneration)
 	}
-	heads[1].try(protocol.OrderJoin)
+	heads[1].try(protocol.CommandJoin)
 	s.agree(s.except(heads[2]), RecoveryTime)
 }
 
@@ -167,7 +167,7 @@ func TestHeadWithDecidingVoteRestartsAlone(t *testing.T) {
 func TestHeadWithoutDecidingVoteWaits(t *testing.T) {
 	s, heads, _ := startHeads(t, 2)
 	decider, other := s.splitByDecidingVote(heads)
-	decider.try(protocol.OrderShutdown)
+	decider.try(protocol.CommandShutdown)
 	s.Run(2 * time.Second)
 	s.require("a closed instance", other.record().Closed)
 	s.partition(other)
@@ -296,13 +296,13 @@ func TestHeadWithDecidingVoteDropsTheOther(t *testing.T) {
 	survivor, lost := s.splitByDecidingVote(heads)
 	lost.powerOff()
 	s.agree(s.except(lost), RecoveryTime)
-	survivor.try(protocol.OrderShutdown)
+	survivor.try(protocol.CommandShutdown)
 	s.Run(5 * time.Second)
 	s.nameFounders(survivor)
 	each(s.hosts, (*host).updateFile)
 	s.rejoinAll() // A daemon that starts joins by itself.
 	s.Run(time.Minute)
-	survivor.tryCommand(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 1})
+	survivor.tryCommand(protocol.HostInput{Command: protocol.CommandAbandon, Abandon: 1})
 	s.agree(s.except(lost), RecoveryTime)
 	s.require("the new list", s.Until(RecoveryTime, s.hasNewestFounders))
 	powerCycle(survivor)

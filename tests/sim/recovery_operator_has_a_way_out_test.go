@@ -61,7 +61,7 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 			t.Errorf("the top level decided %v/%d after the recovery", p.Ballot, p.Seq)
 		}
 	}
-	at.command(protocol.OrderRecover, 0)
+	at.command(protocol.CommandRecover, 0)
 	s.agree(here, 20*s.Interval) // The view excludes both the crashed and the partitioned hosts.
 	s.Run(time.Minute)
 	for _, h := range apart {
@@ -81,7 +81,7 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 // TestRecoveryBesidePromisedNode runs the recovery on the remaining founder.
 func TestRecoveryBesidePromisedNode(t *testing.T) {
 	s, n, _ := startWithPromisedSurvivor(t)
-	n[2].stepCommand(protocol.OrderRecover)
+	n[2].stepCommand(protocol.CommandRecover)
 	s.agree(n[2:], time.Minute)
 }
 
@@ -99,7 +99,7 @@ func TestSidesMergeAfterMistakenRecovery(t *testing.T) {
 	}
 	s.partition(minority...)
 	run(5 * time.Second)
-	n[0].stepCommand(protocol.OrderRecover)
+	n[0].stepCommand(protocol.CommandRecover)
 	run(10 * time.Second)
 	s.require("two valid views", n[0].hasValidView() && n[2].hasValidView())
 	s.partition()
@@ -121,8 +121,8 @@ func TestAbandonBesideSurvivingRegister(t *testing.T) {
 			powerCycle(n[i])
 		}
 		s.Run(30 * time.Second)
-		n[0].command(protocol.OrderAbandon, 1)
-		n[1].command(protocol.OrderAbandon, 1)
+		n[0].command(protocol.CommandAbandon, 1)
+		n[1].command(protocol.CommandAbandon, 1)
 		s.agree(n[:2], 20*time.Second)
 	}
 }
@@ -158,7 +158,7 @@ func TestAbandonWithoutAnySeat(t *testing.T) {
 // TestCancelVoteOfFounder follows the procedure without further faults, and then cuts all power.
 func TestCancelVoteOfFounder(t *testing.T) {
 	s, n := startWithBoundFounder(t)
-	n[1].command(protocol.OrderRecover, 0)
+	n[1].command(protocol.CommandRecover, 0)
 	s.agree(s.except(n[0], n[2]), time.Minute)
 	powerCycle(n[1:]...)
 	s.agree(n[1:], time.Minute)
@@ -188,7 +188,7 @@ func TestVoteOfFounderWithGroupsIsShown(t *testing.T) {
 	if st := f[1].status(); st.AwaitingCode != awaiting.Vote {
 		t.Errorf("the founder is bound by a vote, but awaits %q", st.Awaiting)
 	}
-	f[1].command(protocol.OrderRecover, 0)
+	f[1].command(protocol.CommandRecover, 0)
 	s.Run(time.Minute)
 	if !slices.Contains(s.voters(), f[1]) || !f[1].record().Settled {
 		t.Errorf("the procedure did not free the founder: %+v", f[1].record())
@@ -202,7 +202,7 @@ func TestBlankFounderNamesTheWayOut(t *testing.T) {
 		if got := h.status(); got.AwaitingCode != awaiting.InstanceNotOver || !strings.Contains(got.Awaiting, "`rollcall found --abandon 1`") {
 			t.Errorf("%s awaits %s: %s", h.name, got.AwaitingCode, got.Awaiting)
 		}
-		h.command(protocol.OrderAbandon, 1)
+		h.command(protocol.CommandAbandon, 1)
 	}
 	s.agree(s.hosts[1:], 10*time.Second)
 }
@@ -216,17 +216,17 @@ func TestMissedShutdownNamesTheWayOut(t *testing.T) {
 		founders := s.ranked[:3]
 		founders[1].killDaemon()
 		s.Run(5 * time.Second)
-		founders[0].command(protocol.OrderShutdown, 0)
+		founders[0].command(protocol.CommandShutdown, 0)
 		s.Run(5 * time.Second)
 		each(s.ranked[3:], (*host).powerOff)
 		founders[1].startDaemon()
 		s.Run(time.Second)
-		command(protocol.OrderJoin, founders...)
+		command(protocol.CommandJoin, founders...)
 		s.Run(RecoveryTime)
 		if status := founders[0].status(); status.AwaitingCode != awaiting.InstanceNotOver {
 			t.Errorf("%v: a founder awaits %s: %s", sizes, status.AwaitingCode, status.Awaiting)
 		}
-		each([]*host{founders[0], founders[2]}, func(h *host) { h.command(protocol.OrderAbandon, 1) })
+		each([]*host{founders[0], founders[2]}, func(h *host) { h.command(protocol.CommandAbandon, 1) })
 		s.agree(founders, RecoveryTime)
 	}
 }
@@ -239,13 +239,13 @@ func TestLastFounderLeavesDuringRestart(t *testing.T) {
 	powerCycle(rebooted...)
 	each(s.ranked[1:3], func(h *host) { s.isolate(h.id, true) })
 	s.until(s.Now+time.Minute, func() bool { return survivor.reg.Promised.Generation() > 1 })
-	founder.command(protocol.OrderLeave, 0)
+	founder.command(protocol.CommandLeave, 0)
 	s.partition()
 	s.Run(30 * time.Second)
 	if got := s.ranked[1].status(); got.AwaitingCode != awaiting.FounderLeft {
 		t.Errorf("a node awaits %q, want the founder that left", got.Awaiting)
 	}
-	founder.command(protocol.OrderJoin, 0)
+	founder.command(protocol.CommandJoin, 0)
 	s.agree(s.hosts, time.Minute)
 }
 
@@ -264,7 +264,7 @@ func TestAbandonAfterFoundersHaveRebooted(t *testing.T) {
 	each(founders, (*host).powerOn)
 	s.Run(25 * time.Second)
 	s.require("a founder to rejoin its group", slices.ContainsFunc(founders, func(h *host) bool { return h.reg.State == rules.RegisterMember }))
-	each(founders, func(h *host) { h.command(protocol.OrderAbandon, 1) })
+	each(founders, func(h *host) { h.command(protocol.CommandAbandon, 1) })
 	s.agree(s.except(lost...), RecoveryTime)
 }
 
@@ -287,7 +287,7 @@ func TestAbandonOnOneFounderAfterAnother(t *testing.T) {
 				}
 			}
 			for _, h := range founders {
-				h.command(protocol.OrderAbandon, 1)
+				h.command(protocol.CommandAbandon, 1)
 				s.Run(pause)
 			}
 			s.agree(founders, RecoveryTime)
@@ -309,7 +309,7 @@ func TestAbandonIsRefusedInRunningCluster(t *testing.T) {
 					}
 				}
 			}
-			h.command(protocol.OrderAbandon, 1)
+			h.command(protocol.CommandAbandon, 1)
 			if s.Run(time.Second); !strings.Contains(why, want) {
 				t.Errorf("%v: %s answers %q, want %q", sizes, h.name, why, want)
 			}

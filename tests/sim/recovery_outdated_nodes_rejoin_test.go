@@ -30,7 +30,7 @@ func TestContactFindsNextInstance(t *testing.T) {
 	late.powerOn()
 	s.expectAgreement("the last node has joined", append(two, late))
 	for _, h := range two {
-		h.command(protocol.OrderLeave, 0)
+		h.command(protocol.CommandLeave, 0)
 	}
 	s.expectAgreement("one node remains", []*host{late})
 	each(two, (*host).powerOff)
@@ -66,14 +66,14 @@ func TestLeaderOfEndedInstanceRejoins(t *testing.T) {
 	s := startGroupWith(t, o)
 	s.Run(2 * time.Second)
 	founder, old := s.hosts[0], s.hosts[1]
-	founder.command(protocol.OrderLeave, 0)
+	founder.command(protocol.CommandLeave, 0)
 	s.until(s.Now+time.Minute, func() bool { return old.reg.Committed.Members.Len() == 1 })
 	s.partition(old)
 	powerCycle(founder)
-	founder.command(protocol.OrderJoin, 0)
+	founder.command(protocol.CommandJoin, 0)
 	s.until(s.Now+time.Minute, founder.hasValidView)
 	s.Run(2 * time.Second)
-	if founder.reg.Instance != 2 || old.reg.Instance != 1 || old.tally.Beating == 0 {
+	if founder.reg.Instance != 2 || old.reg.Instance != 1 || old.tally.Heartbeating == 0 {
 		t.Fatalf("the scenario needs a second instance and a leader of the first:\n%s", s.Describe())
 	}
 	founder.powerOff()
@@ -124,9 +124,9 @@ func TestSurvivorJoinsReplacedFounders(t *testing.T) {
 	each(n, (*host).powerOn)
 	s.agree(n, time.Minute)
 	for range 3 {
-		n[3].command(protocol.OrderLeave, 0)
+		n[3].command(protocol.CommandLeave, 0)
 		s.Run(3 * time.Second)
-		n[3].command(protocol.OrderJoin, 0)
+		n[3].command(protocol.CommandJoin, 0)
 		s.agree(n, time.Minute)
 	}
 	s.Only = "liveness" // The other checkers would report the repeated numbers.
@@ -249,8 +249,8 @@ func loseSlot(t *testing.T, kind string, interval time.Duration, seed uint64) {
 	var joiner *host
 	var roster protocol.Message
 	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
-		for _, c := range out.Commands {
-			if joiner == nil && c.Kind == rules.CommandJoin && c.Place() == place {
+		for _, c := range out.Operations {
+			if joiner == nil && c.Kind == rules.OperationJoin && c.Place() == place {
 				joiner = h
 				s.isolate(h.id, true)
 			}

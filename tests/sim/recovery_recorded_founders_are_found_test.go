@@ -39,7 +39,7 @@ func TestNewFounderFindsAHeadNodeWithAnOldFile(t *testing.T) {
 	s, h := startWithDisks(t, withServiceNodes(1, 1, 3, 3))
 	s.seatsWereSpread = true // The head node keeps its seat, although the newest file does not name it.
 	s.partition(h[2], h[3])
-	h[0].command(protocol.OrderShutdown, 0)
+	h[0].command(protocol.CommandShutdown, 0)
 	s.Run(5 * time.Second)
 	each(s.except(h[2], h[3]), (*host).powerOff)
 	s.nameFounders(h[6])
@@ -60,7 +60,7 @@ func TestNewHeadRedirectsWhileItWaitsForItsSlot(t *testing.T) {
 	spare.isInMemory = false
 	s.nameFounders(spare)
 	for _, leader := range []*host{s.leaderOf(0, 0), s.leaderOf(0, 1)} {
-		leader.try(protocol.OrderResign)
+		leader.try(protocol.CommandResign)
 		s.After(s.Latency, leader.killDaemon)
 	}
 	s.Run(4 * s.Latency)

@@ -49,7 +49,7 @@ func TestServiceNodesRestartAlone(t *testing.T) {
 // seat, and must leave nonetheless.
 func TestServiceNodesRebootBesideComputeNodes(t *testing.T) {
 	withEachServiceLayout(t, func(s scenario, service, _ []*host) {
-		command(protocol.OrderLeave, service...)
+		command(protocol.CommandLeave, service...)
 		s.Run(15 * time.Second)
 		for _, h := range service {
 			if role := h.status().Role; role != "left" {
@@ -119,7 +119,7 @@ func TestSeatsStayWhileMostFoundersAreOff(t *testing.T) {
 // TestServiceNodesWaitForLeasesOfGroups closes the instance without the knowledge of the other groups, and starts the
 // cluster again immediately. The checker of G3 verifies that their leases have ended by then.
 func TestServiceNodesWaitForLeasesOfGroups(t *testing.T) {
-	for _, order := range []protocol.Order{protocol.OrderLeave, protocol.OrderShutdown} {
+	for _, order := range []protocol.Command{protocol.CommandLeave, protocol.CommandShutdown} {
 		withEachServiceLayout(t, func(s scenario, service, compute []*host) {
 			command(order, service...)
 			s.until(s.Now+15*time.Second, func() bool {

@@ -55,7 +55,7 @@ func (o *Options) planRestarts(r *rand.Rand, failures int) {
 		if r.IntN(2) == 0 {
 			// A vote must reach the disk before it has an effect.
 			lag := o.Disk + time.Duration(r.Float64()*float64(2*o.MessageDelay))
-			add(Injection{Fault: pick(r, faultCrash, faultCrash, faultIsolate), On: pick(r, momentVote, momentVote, momentFound), Lag: lag})
+			add(Injection{Fault: pick(r, faultCrash, faultCrash, faultIsolate), On: pick(r, momentVote, momentVote, momentBootstrap), Lag: lag})
 		}
 		at += time.Duration(20+r.IntN(60)) * o.Interval
 	}

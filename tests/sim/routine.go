@@ -102,7 +102,7 @@ func (w *World) replaceHeadGracefully() (failure string) {
 	for _, h := range w.hosts {
 		stop := w.upto(spread)
 		w.After(stop, func() {
-			h.try(protocol.OrderResign)
+			h.try(protocol.CommandResign)
 			w.After(w.Latency, h.killDaemon)
 		})
 		w.After(stop+200*time.Millisecond+w.upto(200*time.Millisecond), h.updateFile)

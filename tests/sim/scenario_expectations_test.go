@@ -226,10 +226,10 @@ func (s scenario) expectValidFor(d time.Duration, hosts []*host) {
 	})
 }
 
-// runAfterLastBeat advances time to the given number of intervals after the last heartbeat that h accepted.
-func (s scenario) runAfterLastBeat(h *host, intervals float64) {
+// runAfterLastHeartbeat advances time to the given number of intervals after the last heartbeat that h accepted.
+func (s scenario) runAfterLastHeartbeat(h *host, intervals float64) {
 	s.t.Helper()
-	s.until(h.clock.When(h.reg.BeatAt)+time.Duration(intervals*float64(s.Interval)), nil)
+	s.until(h.clock.When(h.reg.HeartbeatAt)+time.Duration(intervals*float64(s.Interval)), nil)
 	if s.failure != nil {
 		s.t.Fatalf("%v\n%s", s.failure, s.Describe())
 	}

@@ -12,7 +12,7 @@ import (
 // This file contains the helpers that inject faults and give commands.
 
 // command delivers an operator command to several hosts simultaneously.
-func command(o protocol.Order, hosts ...*host) {
+func command(o protocol.Command, hosts ...*host) {
 	for _, h := range hosts {
 		h.command(o, 0)
 	}
@@ -23,7 +23,7 @@ func (h *host) leaveUntilJoin() { h.tryLeave(false) }
 
 // stepCommand passes a command to the protocol although the daemon's API would refuse it. The API checks a snapshot
 // that may be outdated, and other drivers need not check at all, so the protocol must stay safe by itself.
-func (h *host) stepCommand(o protocol.Order) { h.deliverCommand(protocol.HostInput{Order: o}) }
+func (h *host) stepCommand(o protocol.Command) { h.deliverCommand(protocol.HostInput{Command: o}) }
 
 // powerCycle powers all the hosts off, and then on again.
 func powerCycle(hosts ...*host) {
@@ -125,7 +125,7 @@ func (s scenario) rename(h *host, number int) {
 // powerOnAndRejoin powers the host on, and tells it to rejoin if it has left.
 func (h *host) powerOnAndRejoin() {
 	if h.powerOn(); h.leaving {
-		h.command(protocol.OrderJoin, 0)
+		h.command(protocol.CommandJoin, 0)
 	}
 }
 
@@ -154,8 +154,8 @@ func (s scenario) onProposal(leader *host, do func()) {
 		if before != nil {
 			before(h, in, out)
 		}
-		for _, c := range out.Commands {
-			if !done && h == leader && c.Level == 0 && c.Kind == rules.CommandBeat && c.Seq > leader.reg.Committed.Seq {
+		for _, c := range out.Operations {
+			if !done && h == leader && c.Level == 0 && c.Kind == rules.OperationHeartbeat && c.Seq > leader.reg.Committed.Seq {
 				done = true
 				do()
 			}

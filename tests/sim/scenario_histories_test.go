@@ -78,7 +78,7 @@ func startWithLeftFounders(t *testing.T, leavers ...int) scenario {
 	o.Kernel, o.Disk = true, 20*time.Millisecond
 	s := startGroupWith(t, o)
 	for _, i := range leavers {
-		s.hosts[i].command(protocol.OrderLeave, 0)
+		s.hosts[i].command(protocol.CommandLeave, 0)
 		s.Run(3 * time.Second)
 	}
 	return s
@@ -143,7 +143,7 @@ func reassignSlot(t *testing.T, only string) (s scenario, old, newHolder *host) 
 		s.replace(temporary, names)
 	}
 	for _, h := range temporary {
-		h.command(protocol.OrderLeave, 0)
+		h.command(protocol.CommandLeave, 0)
 	}
 	s.expectAgreement("the temporary members have left", s.hosts[:5])
 
@@ -156,9 +156,9 @@ func reassignSlot(t *testing.T, only string) (s scenario, old, newHolder *host) 
 	if newHolder.reg.Slot != slot {
 		t.Fatalf("the new holder has slot %d, want %d", newHolder.reg.Slot, slot)
 	}
-	before := old.reg.BeatAt
+	before := old.reg.HeartbeatAt
 	s.isolate(old.id, false)
-	s.expect("the old holder receives heartbeats again", func() bool { return old.reg.BeatAt > before })
+	s.expect("the old holder receives heartbeats again", func() bool { return old.reg.HeartbeatAt > before })
 	s.expectNoDecision(float64(2 * o.Rounds))
 	return s, old, newHolder
 }
@@ -167,7 +167,7 @@ func reassignSlot(t *testing.T, only string) (s scenario, old, newHolder *host) 
 func (s scenario) replace(members []*host, from int) {
 	s.t.Helper()
 	for _, h := range members {
-		h.command(protocol.OrderLeave, 0)
+		h.command(protocol.CommandLeave, 0)
 	}
 	s.expectAgreement("the members have left", s.except(members...))
 	for i, h := range members {

@@ -211,7 +211,7 @@ func DrawStalls(seed uint64) Options {
 		i = 10 * time.Millisecond
 	}
 	o.setTiming(i, time.Duration(1+r.IntN(int(i/5))))
-	o.Jitter, o.BeatDelay = time.Duration(r.IntN(int(i/50))), time.Duration(r.IntN(int(i/20)))
+	o.Jitter, o.HeartbeatDelay = time.Duration(r.IntN(int(i/50))), time.Duration(r.IntN(int(i/20)))
 	o.Kernel, o.Multicast, o.Virtual = r.IntN(2) == 0, r.IntN(2) == 0, r.IntN(3) == 0
 	o.drawPreferences(r)
 	o.Plan = []Injection{}

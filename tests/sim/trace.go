@@ -84,8 +84,8 @@ func names(ms []view.Identity) string {
 
 func describeRoster(r *rules.Roster) string {
 	var s []string
-	for i := range r.Seats {
-		s = append(s, fmt.Sprintf("%d:%s.%d", r.Seats[i].Slot, r.Seats[i].Name, r.Seats[i].Incarnation%1000))
+	for i := range r.Entries {
+		s = append(s, fmt.Sprintf("%d:%s.%d", r.Entries[i].Slot, r.Entries[i].Name, r.Entries[i].Incarnation%1000))
 	}
 	return fmt.Sprintf("%x {%s}", r.Version(), strings.Join(s, " "))
 }
@@ -110,19 +110,19 @@ func describeMessage(m *protocol.Message) string {
 	return s
 }
 
-func describeCommand(c *rules.Command) string {
+func describeOperation(c *rules.Operation) string {
 	switch c.Kind {
-	case rules.CommandVacate:
+	case rules.OperationVacate:
 		return fmt.Sprintf("vacate, now %x", c.Incarnation)
-	case rules.CommandJoin:
+	case rules.OperationJoin:
 		return fmt.Sprintf("join instance %d slot %d", c.Instance, c.Slot)
-	case rules.CommandHold:
+	case rules.OperationHold:
 		return fmt.Sprintf("hold %x", c.Rosters)
-	case rules.CommandAsk:
+	case rules.OperationAsk:
 		return fmt.Sprintf("ask %v/%d preparing %d new %s old %s window %d", c.Ballot, c.Seq, c.Preparing, slots(c.New), slots(c.Old), c.WindowNS)
-	case rules.CommandBeat:
+	case rules.OperationHeartbeat:
 		return fmt.Sprintf("beat %v/%d committed %d new %s old %s now %d silent %s stale %s",
-			c.Ballot, c.Seq, c.Beats.Committed, slots(c.New), slots(c.Old), c.Now, slots(c.Silent), slots(c.Stale))
+			c.Ballot, c.Seq, c.Heartbeats.Committed, slots(c.New), slots(c.Old), c.Now, slots(c.Silent), slots(c.Stale))
 	}
 	return fmt.Sprint(c.Kind)
 }

@@ -79,7 +79,7 @@ func (h *host) freeze() {
 // confirmsFromOutdatedTable deletes the virtual cluster "vc" through a running host, and resumes the frozen hosts. It
 // reports whether their old leader then confirms a command that creates "vc".
 func (s scenario) confirmsFromOutdatedTable(old, running *host, frozen []*host) bool {
-	s.vmChecker.Order(running.machines, "vc", virtual.Order{Kind: virtual.OrderDelete, Names: "vc"})
+	s.vmChecker.SubmitCommand(running.machines, "vc", virtual.Command{Kind: virtual.CommandDelete, Names: "vc"})
 	s.expect("the virtual cluster is deleted", func() bool { return s.vmChecker.Fate("vc") == vms.Deleted })
 	for _, h := range frozen {
 		h.pause.since = s.Now
@@ -148,7 +148,7 @@ func TestInheritedTableOutranksAbandonedTable(t *testing.T) {
 	first := s.leader()
 	var second *host
 	s.afterStep = func(h *host, _ *protocol.HostInput, out *protocol.HostOutput) {
-		proposes := slices.ContainsFunc(out.Commands, func(c rules.Command) bool { return c.Kind == rules.CommandBeat && c.Seq > seq })
+		proposes := slices.ContainsFunc(out.Operations, func(c rules.Operation) bool { return c.Kind == rules.OperationHeartbeat && c.Seq > seq })
 		switch {
 		case second != nil:
 		case h == first && proposes:
@@ -156,7 +156,7 @@ func TestInheritedTableOutranksAbandonedTable(t *testing.T) {
 		case h == first && hasEvent(out, protocol.EventDeposed): // It answers probes, so its successor does not remove it.
 			s.partition()
 			s.After(s.Latency, first.stopDaemon)
-		case slices.ContainsFunc(out.Commands, func(c rules.Command) bool { return c.Preparing != 0 }):
+		case slices.ContainsFunc(out.Operations, func(c rules.Operation) bool { return c.Preparing != 0 }):
 			s.partition(first)
 		case hasEvent(out, protocol.EventElected):
 			second = h
@@ -272,7 +272,9 @@ func TestUnchangedCommandOutranksAbandonedTable(t *testing.T) {
 		s = startVMHosts(t, 5)
 		root := s.hosts[0]
 		return s, func() { s.vmChecker.Create(root.machines, "vc", 1, "n03,n04") },
-			func() { s.vmChecker.Order(root.machines, "vc", virtual.Order{Kind: virtual.OrderDelete, Names: "vc"}) }
+			func() {
+				s.vmChecker.SubmitCommand(root.machines, "vc", virtual.Command{Kind: virtual.CommandDelete, Names: "vc"})
+			}
 	}
 	t.Run("root owns the decided table", func(t *testing.T) {
 		s, create, remove := start(t)
@@ -298,7 +300,9 @@ func TestUnchangedDeleteOutranksEarlierRootsTable(t *testing.T) {
 	s.agree(n[1:], time.Minute)
 	n[0].powerOn()
 	s.agree(n, time.Minute)
-	expectCommandSurvives(s, func() { s.vmChecker.Order(n[3].machines, "vc", virtual.Order{Kind: virtual.OrderDelete, Names: "vc"}) }, 0)
+	expectCommandSurvives(s, func() {
+		s.vmChecker.SubmitCommand(n[3].machines, "vc", virtual.Command{Kind: virtual.CommandDelete, Names: "vc"})
+	}, 0)
 }
 
 // TestLateRestartKeepsConfirmedVMCommand cuts n00 off while its proposal of generation 2 lacks only the vote of n05.
@@ -336,7 +340,7 @@ func TestRepeatedVMCommandUndoesNoLaterOne(t *testing.T) {
 	s, senders := startWithUnansweredSenders(t)
 	s.vmChecker.Create(senders[0].machines, "vc", 2, "")
 	s.expect("the VMs run", func() bool { return s.vmsRun(s.hosts, 2) })
-	s.vmChecker.Order(s.root().machines, "vc", virtual.Order{Kind: virtual.OrderDelete, Names: "vc"})
+	s.vmChecker.SubmitCommand(s.root().machines, "vc", virtual.Command{Kind: virtual.CommandDelete, Names: "vc"})
 	s.Run(20 * time.Second)
 	if s.vmsRun(s.hosts, 2) {
 		t.Error("the deleted virtual cluster runs again")
@@ -349,7 +353,7 @@ func TestRememberedVMCommandIsDurable(t *testing.T) {
 	root, drop, replies := s.root(), s.afterStep, 0
 	s.afterStep = func(h *host, in *protocol.HostInput, out *protocol.HostOutput) {
 		for _, e := range out.Messages {
-			if h == root && e.Message.Kind == protocol.MessageOrdered {
+			if h == root && e.Message.Kind == protocol.MessageCommandResult {
 				replies++
 			}
 		}

@@ -113,7 +113,7 @@ func TestStalledCommandsDelayJoinBriefly(t *testing.T) {
 		for _, boot := range []time.Duration{time.Second, 14900 * time.Millisecond} {
 			t.Run(window.String()+"/"+boot.String(), func(t *testing.T) {
 				o := groupWithDisks(7)
-				o.JoinWindow, o.AgentGrace = window, time.Hour
+				o.JoinWindow, o.DaemonGrace = window, time.Hour
 				s, n := startWithStoppedFounders(t, o)
 				since := s.Now + boot
 				s.After(boot, n[6].powerOn)
@@ -207,7 +207,7 @@ func TestRestartedRootRefusesNoValidCommand(t *testing.T) {
 	s.Run(2 * time.Second)
 	s.afterStep = func(_ *host, _ *protocol.HostInput, out *protocol.HostOutput) {
 		for _, e := range out.Messages {
-			if e.Message.Kind == protocol.MessageOrdered && e.Message.Answer.Why != "" {
+			if e.Message.Kind == protocol.MessageCommandResult && e.Message.Answer.Why != "" {
 				t.Fatal("the root refuses the command: ", e.Message.Answer.Why)
 			}
 		}
@@ -232,7 +232,7 @@ func TestFullVMTableBlocksNoJoin(t *testing.T) {
 	s.agree(s.hosts, time.Minute)
 	hasStandby := func() bool { _, m := first.machines.Table().Machine("vc1"); return m.Next != "" }
 	s.require("no room for the standby host", !hasStandby())
-	s.vmChecker.Order(first.machines, "f0x", virtual.Order{Kind: virtual.OrderDelete, Names: "f0x"})
+	s.vmChecker.SubmitCommand(first.machines, "f0x", virtual.Command{Kind: virtual.CommandDelete, Names: "f0x"})
 	s.expect("the VM gets its standby host once the table has room", hasStandby)
 }
 
@@ -248,7 +248,7 @@ func (s scenario) fillVMTable(via *host) {
 		default:
 			spec.Append = strings.Repeat("a", left-28)
 		}
-		s.vmChecker.Order(via.machines, spec.Name, virtual.Order{Kind: virtual.OrderCreate, Spec: spec})
+		s.vmChecker.SubmitCommand(via.machines, spec.Name, virtual.Command{Kind: virtual.CommandCreate, Spec: spec})
 		s.expect(spec.Name+" exists", func() bool { return via.machines.Table().Cluster(spec.Name) != nil })
 		left = rules.VirtualMax - len(via.machines.Table().Encode())
 	}

@@ -25,7 +25,7 @@ func (s scenario) recordDisks() {
 		for _, m := range table.Clusters[0].Machines {
 			if c := &table.Clusters[0]; m.Host == h.name {
 				report := &virtual.DiskReport{Identity: table.RecordOf(c, &m).Identity, Disk: virtual.Disk{Serial: 1, Shared: !s.LocalDisks}}
-				s.vmChecker.Order(h.machines, c.Name, virtual.Order{Kind: virtual.OrderDisk, Names: c.MachineName(&m), Host: h.name, Disk: report})
+				s.vmChecker.SubmitCommand(h.machines, c.Name, virtual.Command{Kind: virtual.CommandDisk, Names: c.MachineName(&m), Host: h.name, Disk: report})
 			}
 		}
 	}
@@ -59,12 +59,12 @@ func (s scenario) vmOn(h *host) (name string) {
 func (s scenario) waitsUntilAbandoned(name string, wait time.Duration) {
 	s.t.Helper()
 	via := s.root()
-	s.vmChecker.Order(via.machines, "vc", virtual.Order{Kind: virtual.OrderMove, Names: name})
+	s.vmChecker.SubmitCommand(via.machines, "vc", virtual.Command{Kind: virtual.CommandMove, Names: name})
 	if s.Run(wait); s.placement(via)[name] != "" {
 		s.t.Fatalf("%s runs on %s without its disk", name, s.placement(via)[name])
 	}
 	s.Grace = 0 // The checker does not know that the operator ends the grace period.
-	s.vmChecker.Order(via.machines, "vc", virtual.Order{Kind: virtual.OrderAbandon, Names: name})
+	s.vmChecker.SubmitCommand(via.machines, "vc", virtual.Command{Kind: virtual.CommandAbandon, Names: name})
 	s.expect("the VM starts elsewhere", func() bool { return s.placement(via)[name] != "" })
 }
 
@@ -111,10 +111,12 @@ func TestVMFromBeforeRecordsWaitsForItsHost(t *testing.T) {
 	s := startVMHosts(t, 5)
 	via, h := s.hosts[0], s.hosts[4]
 	spec := &virtual.Spec{Name: "vc", Count: 5, Image: "/disk.qcow2", CPUs: 1, Memory: 1 << 30}
-	s.vmChecker.Order(via.machines, "vc", virtual.Order{Kind: virtual.OrderApply, Spec: spec})
+	s.vmChecker.SubmitCommand(via.machines, "vc", virtual.Command{Kind: virtual.CommandApply, Spec: spec})
 	s.awaitVMs(5, s.hosts...)
 	name := s.vmOn(h)
-	s.vmChecker.Order(h.machines, "vc", virtual.Order{Kind: virtual.OrderAway, Host: h.name, Names: name, Version: h.machines.Table().Version})
+	s.vmChecker.SubmitCommand(h.machines, "vc", virtual.Command{
+		Kind: virtual.CommandAway, Host: h.name, Names: name, Version: h.machines.Table().Version,
+	})
 	s.Run(testGrace)
 	h.powerOff()
 	s.waitsUntilAbandoned(name, 3*testGrace)
@@ -124,7 +126,9 @@ func TestNewVMLeavesHostThatCannotStartIt(t *testing.T) {
 	s := withLocalDisks(t, 1, testGrace, 0)
 	h := s.bystander()
 	name := s.vmOn(h)
-	s.vmChecker.Order(h.machines, "vc", virtual.Order{Kind: virtual.OrderAway, Host: h.name, Names: name, Version: h.machines.Table().Version})
+	s.vmChecker.SubmitCommand(h.machines, "vc", virtual.Command{
+		Kind: virtual.CommandAway, Host: h.name, Names: name, Version: h.machines.Table().Version,
+	})
 	s.restartsAfter(0, h)
 }
 
@@ -144,18 +148,18 @@ func TestVMWaitsForItsUnavailableHost(t *testing.T) {
 		s.recordDisks()
 		h := s.bystander()
 		name := s.vmOn(h)
-		order := func(o virtual.Order) { s.vmChecker.Order(h.machines, "vc", o); s.Run(2 * testGrace) }
+		order := func(o virtual.Command) { s.vmChecker.SubmitCommand(h.machines, "vc", o); s.Run(2 * testGrace) }
 		s.keepsVMsInPlace(func() {
-			order(virtual.Order{Kind: virtual.OrderAway, Host: h.name, Names: name, Version: h.machines.Table().Version})
-			order(virtual.Order{Kind: virtual.OrderBack, Host: h.name})
-			order(virtual.Order{Kind: virtual.OrderStop, Names: name})
-			order(virtual.Order{Kind: virtual.OrderDrain, Names: h.name})
-			order(virtual.Order{Kind: virtual.OrderStart, Names: name})
-			order(virtual.Order{Kind: virtual.OrderDrain, Names: s.root().name}) // This causes another placement.
+			order(virtual.Command{Kind: virtual.CommandAway, Host: h.name, Names: name, Version: h.machines.Table().Version})
+			order(virtual.Command{Kind: virtual.CommandBack, Host: h.name})
+			order(virtual.Command{Kind: virtual.CommandStop, Names: name})
+			order(virtual.Command{Kind: virtual.CommandDrain, Names: h.name})
+			order(virtual.Command{Kind: virtual.CommandStart, Names: name})
+			order(virtual.Command{Kind: virtual.CommandDrain, Names: s.root().name}) // This causes another placement.
 			if at := s.placement(h)[name]; at != "" {
 				t.Errorf("VMs left their hosts, or a drained host got one: %s is on %s", name, at)
 			}
-			order(virtual.Order{Kind: virtual.OrderUndrain, Names: h.name})
+			order(virtual.Command{Kind: virtual.CommandUndrain, Names: h.name})
 		})
 	}
 }
@@ -193,19 +197,19 @@ func TestEndOfWaitIsNotRemembered(t *testing.T) {
 			via, h := s.hosts[0], s.hosts[len(s.hosts)-1]
 			name, spec := fmt.Sprint("vc", len(s.hosts)), via.machines.Table().Clusters[0].Spec
 			s.require("the last VM on the last host", s.placement(via)[name] == h.name)
-			order := func(o virtual.Order) { s.vmChecker.Order(via.machines, "vc", o); s.Run(time.Second) }
+			order := func(o virtual.Command) { s.vmChecker.SubmitCommand(via.machines, "vc", o); s.Run(time.Second) }
 			spec.MaxPerHost = 1
-			order(virtual.Order{Kind: virtual.OrderApply, Spec: new(spec)})
+			order(virtual.Command{Kind: virtual.CommandApply, Spec: new(spec)})
 			h.powerOff()
 			s.Run(wait + time.Second)
-			order(virtual.Order{Kind: virtual.OrderDrain, Names: h.name})
+			order(virtual.Command{Kind: virtual.CommandDrain, Names: h.name})
 			switch reason {
 			case "abandoned and stopped":
-				order(virtual.Order{Kind: virtual.OrderAbandon, Names: name})
-				order(virtual.Order{Kind: virtual.OrderStop, Names: name})
+				order(virtual.Command{Kind: virtual.CommandAbandon, Names: name})
+				order(virtual.Command{Kind: virtual.CommandStop, Names: name})
 				spec.Wait = 0
 			case "its host returns":
-				order(virtual.Order{Kind: virtual.OrderStop, Names: name})
+				order(virtual.Command{Kind: virtual.CommandStop, Names: name})
 				h.powerOn()
 				s.agree(s.hosts, time.Minute)
 			case "a longer wait":
@@ -214,8 +218,8 @@ func TestEndOfWaitIsNotRemembered(t *testing.T) {
 				spec.Wait = 0
 			}
 			spec.MaxPerHost = 0
-			order(virtual.Order{Kind: virtual.OrderApply, Spec: &spec})
-			order(virtual.Order{Kind: virtual.OrderStart, Names: name})
+			order(virtual.Command{Kind: virtual.CommandApply, Spec: &spec})
+			order(virtual.Command{Kind: virtual.CommandStart, Names: name})
 			s.Run(2 * wait)
 			if at := s.placement(via)[name]; at != "" && at != h.name {
 				t.Fatalf("%s runs on %s without its disk", name, at)

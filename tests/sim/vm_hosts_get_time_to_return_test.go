@@ -45,7 +45,7 @@ func withVMsUnderHeads(t *testing.T, test func(s scenario, lastRack []*host, goA
 			return func() { each(heads, (*host).powerOn) }
 		},
 		"reboot": func(s scenario, heads []*host) func() {
-			command(protocol.OrderLeave, heads...)
+			command(protocol.CommandLeave, heads...)
 			s.Run(15 * time.Second)
 			each(heads, (*host).powerOff)
 			return func() { each(heads, (*host).powerOn) }
@@ -123,7 +123,7 @@ func startVMsUnderHeads(t *testing.T, heads int, wait int) scenario {
 	s.agree(s.hosts, RecoveryTime)
 	s.Run(5 * time.Second)
 	spec := &virtual.Spec{Name: "vc", Count: len(s.hosts), Image: "/disk.qcow2", CPUs: 1, Memory: 1 << 30, Wait: wait}
-	s.vmChecker.Order(s.hosts[0].machines, "vc", virtual.Order{Kind: virtual.OrderCreate, Spec: spec})
+	s.vmChecker.SubmitCommand(s.hosts[0].machines, "vc", virtual.Command{Kind: virtual.CommandCreate, Spec: spec})
 	s.awaitConfirmation("vc")
 	s.awaitVMs(len(s.hosts), s.hosts...)
 	return s
@@ -173,7 +173,7 @@ func TestNewRootAwaitsHostsToo(t *testing.T) {
 func TestVMsResumeAsTheyRan(t *testing.T) {
 	s := startVMsUnderHeads(t, 1, 0)
 	head, drained := s.hosts[0], s.hosts[1]
-	s.vmChecker.Order(head.machines, "vc", virtual.Order{Kind: virtual.OrderDrain, Names: drained.name})
+	s.vmChecker.SubmitCommand(head.machines, "vc", virtual.Command{Kind: virtual.CommandDrain, Names: drained.name})
 	s.Run(5 * time.Second)
 	before := s.placement(head)
 	s.require("the drained host has its VM", s.vmsRun([]*host{drained}, 1))
@@ -201,7 +201,7 @@ func TestVMsStayWithHostsThatLostTheirHead(t *testing.T) {
 	s := boot(t, o)
 	s.agree(s.hosts, RecoveryTime)
 	head, lastRack := s.hosts[0], s.hosts[3:]
-	s.vmChecker.Order(head.machines, "vc", virtual.Order{Kind: virtual.OrderDrain, Names: head.name})
+	s.vmChecker.SubmitCommand(head.machines, "vc", virtual.Command{Kind: virtual.CommandDrain, Names: head.name})
 	s.Run(5 * time.Second)
 	s.vmChecker.Create(head.machines, "vc", 4, "")
 	s.awaitVMs(4, s.hosts...)
@@ -258,9 +258,9 @@ func TestVMsResumeAfterTableIsLost(t *testing.T) {
 	head.bootFrom(stateDir{})
 	s.agree(s.hosts, 2*RecoveryTime)
 	s.require("no VM reaches the network", s.vmsRun(s.hosts, 0))
-	s.vmChecker.Order(head.machines, "vc", virtual.Order{Kind: virtual.OrderDrain, Names: s.hosts[1].name})
+	s.vmChecker.SubmitCommand(head.machines, "vc", virtual.Command{Kind: virtual.CommandDrain, Names: s.hosts[1].name})
 	s.Run(time.Second)
-	s.vmChecker.Order(head.machines, "vc", *virtual.NewAdoption(head.name, claims))
+	s.vmChecker.SubmitCommand(head.machines, "vc", *virtual.NewAdoption(head.name, claims))
 	s.awaitVMs(len(s.hosts), s.hosts...)
 	if diff := cmp.Diff(before, s.placement(head)); diff != "" {
 		t.Errorf("the placement changed (-before +after):\n%s", diff)

@@ -28,7 +28,7 @@ func TestVMsOfLeavingHostRestartElsewhere(t *testing.T) {
 	if len(leaver.machines.Running()) != 1 {
 		t.Fatalf("%s runs %d VMs, want 1", leaver.name, len(leaver.machines.Running()))
 	}
-	leaver.command(protocol.OrderLeave, 0)
+	leaver.command(protocol.CommandLeave, 0)
 	s.expect("the other hosts run all VMs", func() bool { return s.agreed(s.except(leaver)) && s.vmsRun(s.except(leaver), 5) })
 	s.Run(s.intervals(2)) // The table with new standby hosts may still be under way.
 	s.expectNoDecision(300)
@@ -54,7 +54,7 @@ func TestVMsOfLeavingHostWaitForItsLease(t *testing.T) {
 			s.partition(leaver)
 		}
 	}
-	leaver.command(protocol.OrderLeave, 0)
+	leaver.command(protocol.CommandLeave, 0)
 	s.awaitVMs(9, s.except(leaver)...)
 	if !cut {
 		t.Error("invalid test setup: the host was never isolated")
@@ -117,7 +117,7 @@ func TestOldGroupIsReformedAfterRestart(t *testing.T) {
 	}
 }
 
-// TestVMsOfGroupWithoutDaemonsRunSomewhere kills all daemons of a group. Its leases end after AgentGrace, which fences
+// TestVMsOfGroupWithoutDaemonsRunSomewhere kills all daemons of a group. Its leases end after DaemonGrace, which fences
 // its VMs, so other hosts must start them.
 func TestVMsOfGroupWithoutDaemonsRunSomewhere(t *testing.T) {
 	o := multiGroup(4, 3)
@@ -164,7 +164,7 @@ func recoverWithVMs(t *testing.T, loss time.Duration) {
 	s.MessageLoss = 1
 	left.startDaemon()
 	s.Run(25 * time.Second)
-	left.command(protocol.OrderRecover, 0)
+	left.command(protocol.CommandRecover, 0)
 	s.Run(loss)
 	s.MessageLoss = 0
 	s.agree(s.except(lost...), 60*time.Second)
@@ -189,7 +189,7 @@ func TestVMLiveMigrates(t *testing.T) {
 		return nil
 	}
 	move := func(to *host) {
-		s.vmChecker.Order(s.leader().machines, "vc", virtual.Order{Kind: virtual.OrderMove, Names: "vc1", To: to.name})
+		s.vmChecker.SubmitCommand(s.leader().machines, "vc", virtual.Command{Kind: virtual.CommandMove, Names: "vc1", To: to.name})
 	}
 	from := on()
 	others := without(s.followers(3), from)

@@ -23,7 +23,7 @@ func (w *World) setUpVMs() {
 		h.machines = w.vmChecker.Add(&vms.Host{
 			ID: h.id, Name: h.name,
 			HasDaemon: func() bool { return h.up && h.daemon.state != daemonDead },
-			Submit: func(o protocol.VirtualOrder) {
+			Submit: func(o protocol.VirtualCommand) {
 				h.daemon.vmCommands = append(h.daemon.vmCommands, o)
 				h.scheduleStep()
 			},
@@ -54,7 +54,7 @@ func (w *World) scheduleVMCommands() {
 	var next func()
 	next = func() {
 		w.inSafetyPhase(func() {
-			w.vmChecker.OrderAny(r)
+			w.vmChecker.SubmitAny(r)
 			w.After(time.Duration(1+r.IntN(40))*w.Interval, next)
 		})
 	}

@@ -25,7 +25,7 @@ func drawVotes(seed uint64) Options {
 			Injection{At: at, Fault: faultSplit, Which: o.drawHosts(r, 2)},
 			Injection{At: at, Fault: faultBlackout, Which: o.drawHosts(r, 4)})
 		if r.IntN(4) > 0 { // The first restart has begun, but only its proposer knows that.
-			o.Plan = append(o.Plan, Injection{At: at, Fault: faultOust, On: momentFound})
+			o.Plan = append(o.Plan, Injection{At: at, Fault: faultOust, On: momentBootstrap})
 		}
 		for range 1 + r.IntN(3) {
 			o.Plan = append(o.Plan, o.drawFaultDuringVote(r, at))
@@ -48,7 +48,7 @@ func (o *Options) drawHosts(r *rand.Rand, n int) (mask uint64) {
 func (o *Options) drawFaultDuringVote(r *rand.Rand, at time.Duration) Injection {
 	return Injection{
 		At: at, Fault: pick(r, faultDefect, faultDefect, faultDefect, faultDefect, faultOust, faultSplit, faultRestart),
-		On: pick(r, momentVote, momentVote, momentJoin, momentJoin, momentFound), Which: o.drawHosts(r, 2),
+		On: pick(r, momentVote, momentVote, momentJoin, momentJoin, momentBootstrap), Which: o.drawHosts(r, 2),
 		Lag: time.Duration(r.Float64() * float64(pick(r, 0, 0, o.Disk+2*(o.Latency+o.MessageDelay), o.FoundWait))),
 	}
 }

@@ -32,9 +32,9 @@ type World struct {
 	seen      snapshot
 	// before holds the marks of the level that a kernel is currently serving, from before the change.
 	before     [2]mark
-	command    rules.Command // command is the command that a kernel is currently applying.
-	waiting    []Injection   // waiting holds the injections that wait for their moments, in order.
-	safetyOver bool          // safetyOver is set when the safety phase has ended.
+	operation  rules.Operation // operation is the command that a kernel is currently applying.
+	waiting    []Injection     // waiting holds the injections that wait for their moments, in order.
+	safetyOver bool            // safetyOver is set when the safety phase has ended.
 	// maxTransit is the longest time that a frame from the safety phase can stay in transit.
 	maxTransit time.Duration
 	failure    *Violation
@@ -180,14 +180,14 @@ func (w *World) until(end time.Duration, stop func() bool) bool {
 
 // These are the kinds of events besides world.Call.
 const (
-	eventStep    = iota // A daemon steps. Arg is the step's token.
-	eventResume         // An interrupted daemon resumes. Arg is the daemon's id.
-	eventFrame          // A frame arrives. Arg is its index in network.flights.
-	eventMessage        // A message arrives. Arg is its index in World.messages.
-	eventSilence        // The timer that detects a silent leader fires. Arg is the host's boot count.
-	eventStamp          // A daemon refreshes its liveness timestamp. Arg is the daemon's id.
-	eventBeat           // A heartbeat is due. Arg is its token.
-	eventSaved          // A disk write completes. Arg is the daemon's id.
+	eventStep      = iota // A daemon steps. Arg is the step's token.
+	eventResume           // An interrupted daemon resumes. Arg is the daemon's id.
+	eventFrame            // A frame arrives. Arg is its index in network.flights.
+	eventMessage          // A message arrives. Arg is its index in World.messages.
+	eventSilence          // The timer that detects a silent leader fires. Arg is the host's boot count.
+	eventStamp            // A daemon refreshes its liveness timestamp. Arg is the daemon's id.
+	eventHeartbeat        // A heartbeat is due. Arg is its token.
+	eventSaved            // A disk write completes. Arg is the daemon's id.
 )
 
 func (w *World) handle(e world.Event) {
@@ -210,8 +210,8 @@ func (w *World) handle(e world.Event) {
 		h.silence(e.Arg)
 	case eventStamp:
 		h.stamp(e.Arg)
-	case eventBeat:
-		h.beatDue(e.Arg)
+	case eventHeartbeat:
+		h.heartbeatDue(e.Arg)
 	case eventSaved:
 		h.saved(e.Arg)
 	case world.Call:

@@ -22,7 +22,8 @@ const (
 const mapNameMax = 15
 
 // EnumPair identifies a C enum and the Go constants that must have the same values. Names are compared word by word,
-// without their prefixes. For example, RC_BEAT_TAKEN matches ReasonBeatTaken, and the count RC_REASONS matches Reasons.
+// without their prefixes. For example, RC_BEAT_TAKEN matches ReasonHeartbeatTaken, and the count RC_REASONS matches
+// Reasons.
 type EnumPair struct {
 	C, CPrefix string
 	// Package is the directory of the Go package, Go is the name of the type, and GoPrefix starts the names of its
@@ -36,7 +37,7 @@ var EnumPairs = []EnumPair{
 	{C: "rc_reason", CPrefix: "RC_", Package: "control/rules", Go: "Reason", GoPrefix: "Reason"},
 	{C: "rc_state", CPrefix: "RC_STATE_", Package: "control/rules", Go: "RegisterState", GoPrefix: "Register"},
 	{C: "rc_wake", CPrefix: "RC_WAKE_", Package: "control/rules", Go: "Wake", GoPrefix: "Wake"},
-	{C: "rc_command_kind", CPrefix: "RC_COMMAND_", Package: "control/rules", Go: "CommandKind", GoPrefix: "Command"},
+	{C: "rc_command_kind", CPrefix: "RC_COMMAND_", Package: "control/rules", Go: "OperationKind", GoPrefix: "Operation"},
 	{C: "rc_node_state", CPrefix: "RC_NODE_", Package: "view", Go: "State"},
 }
 
@@ -104,6 +105,9 @@ func CheckEnums(t *Tree, scopes map[string]*types.Scope, pairs []EnumPair) []Fin
 	return found
 }
 
+// wordsInC maps the manual's words to those of the C enums, whose names are part of the pinned maps' layout.
+var wordsInC = strings.NewReplacer("heartbeat", "beat", "reply", "echo")
+
 // constants returns the values of the Go constants of a type, keyed by the part of their name after the prefix.
 func constants(scope *types.Scope, typ, prefix string) map[string]int64 {
 	values := make(map[string]int64)
@@ -118,7 +122,7 @@ func constants(scope *types.Scope, typ, prefix string) map[string]int64 {
 		}
 		n, ok := k.Type().(*types.Named)
 		if v, exact := constant.Int64Val(k.Val()); ok && exact && n.Obj().Name() == typ {
-			values[snakeCase(rest)] = v
+			values[wordsInC.Replace(snakeCase(rest))] = v
 		}
 	}
 	return values

@@ -22,8 +22,8 @@ type Host interface {
 	// ObserveRequest records a request frame before any register receives it.
 	ObserveRequest(*rules.Outgoing)
 	SendFrame(f rules.Frame, to rules.Bitmap) // SendFrame sends a copy of a request frame to each of the slots.
-	// Beat sends a heartbeat with the package's Beat function and schedules the next one.
-	Beat(level uint8)
+	// Heartbeat sends a heartbeat with the package's Beat function and schedules the next one.
+	Heartbeat(level uint8)
 
 	Write(*record.InstanceRecord)      // Write stores a founder's record on the host's disk.
 	KeepRosters(protocol.PlaceRosters) // KeepRosters stores rosters where a restarted daemon finds them.
@@ -53,14 +53,14 @@ func (d Driver) Hold(held protocol.PlaceRosters) error {
 	return nil
 }
 
-// Command implements control.Driver.
-func (d Driver) Command(c rules.Command) error {
-	if c.Kind == rules.CommandVacate {
+// Operate implements control.Driver.
+func (d Driver) Operate(c rules.Operation) error {
+	if c.Kind == rules.OperationVacate {
 		c.Incarnation = d.NewIncarnation(c.Place())
 	}
 	d.Kernel(c.Level).Apply(&c)
 	d.Served(c.Level, true)
-	d.Beat(c.Level)
+	d.Heartbeat(c.Level)
 	return nil
 }
 
@@ -84,8 +84,8 @@ func (d Driver) Message(m protocol.Envelope) error {
 	return nil
 }
 
-// Knock implements control.Driver.
-func (d Driver) Knock(addresses []string) error {
+// SendTCPProbes implements control.Driver.
+func (d Driver) SendTCPProbes(addresses []string) error {
 	for _, a := range addresses {
 		d.ProbeTCP(a)
 	}
@@ -98,15 +98,15 @@ func (d Driver) Publish(out *protocol.HostOutput) error {
 	return nil
 }
 
-// Beat sends the heartbeat of a level if one is due or was requested, and reports whether it sent one. If retry is set,
-// Beat also sends the retries for members that missed the previous round.
-func Beat(h Host, level uint8, retry bool) (sent bool) {
+// Heartbeat sends the heartbeat of a level if one is due or was requested, and reports whether it sent one. If retry is
+// set, Beat also sends the retries for members that missed the previous round.
+func Heartbeat(h Host, level uint8, retry bool) (sent bool) {
 	k := h.Kernel(level)
-	if k.Tallies[level].Beating == 0 {
+	if k.Tallies[level].Heartbeating == 0 {
 		h.Wake()
 		return false
 	}
-	o, sent := k.Beat(h.Clock(), level)
+	o, sent := k.Heartbeat(h.Clock(), level)
 	if sent {
 		h.ObserveRequest(&o)
 		o.To = k.Ask(o.Frame.Sent, &o) // The heartbeat may also address another register of this host.
@@ -130,8 +130,8 @@ type Routes[H any] [rules.Levels]*[rules.Slots]*H
 // Name replaces the routes of a level with those of a roster.
 func (r *Routes[H]) Name(level uint8, of *rules.Roster, host func(*rules.Entry) *H) {
 	r[level] = new([rules.Slots]*H)
-	for i := range of.Seats {
-		r[level][of.Seats[i].Slot] = host(&of.Seats[i])
+	for i := range of.Entries {
+		r[level][of.Entries[i].Slot] = host(&of.Entries[i])
 	}
 }
 

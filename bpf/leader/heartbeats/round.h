@@ -196,7 +196,7 @@ static __always_inline void rc_advance_due_time(struct rc_tally *t, __u64 now, _
 }
 
 /*
- * rc_build_beat implements rules.Tally.Beat, except for the leader's own vote. The caller must hold the level's lock.
+ * rc_build_beat implements rules.Tally.Heartbeat, except for the leader's own vote. The caller must hold the level's lock.
  */
 static __always_inline bool rc_build_beat(struct rc_level_state *ls, const struct rc_group *upper, struct rc_frame *f,
 					  struct rc_frame *scratch, __u64 now, struct rc_round_result *out)

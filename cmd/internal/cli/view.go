@@ -278,8 +278,8 @@ func kernelDocument(k *kernel.Pinned) (d *publish.Document, warning string) {
 }
 
 func daemonAge(k *kernel.Pinned) string {
-	ms := k.Register.AgentAgeMS(k.At)
-	if ms == rules.NoAgent {
+	ms := k.Register.DaemonAgeMS(k.At)
+	if ms == rules.NoDaemon {
 		return "never"
 	}
 	return (time.Duration(ms) * time.Millisecond).String() + " ago"

@@ -16,10 +16,10 @@ import (
 func pinnedGroup() *kernel.Pinned {
 	k := &kernel.Pinned{Cluster: "tofu", At: 50 * rules.Time(time.Second)}
 	r := &k.Register
-	r.State, r.Instance, r.Slot, r.BeatBallot = rules.RegisterMember, 2, 1, rules.NewBallot(0, 3, 0)
-	r.Committed = rules.Commit{Ballot: r.BeatBallot, Seq: 9, Members: rules.Of(0, 1)}
+	r.State, r.Instance, r.Slot, r.HeartbeatBallot = rules.RegisterMember, 2, 1, rules.NewBallot(0, 3, 0)
+	r.Committed = rules.Commit{Ballot: r.HeartbeatBallot, Seq: 9, Members: rules.Of(0, 1)}
 	r.LeaseUntil, r.UpperUntil = k.At+rules.Time(200*time.Millisecond), rules.MaxTime
-	r.AgentAt = k.At - rules.Time(7*time.Second)
+	r.DaemonAt = k.At - rules.Time(7*time.Second)
 	for slot, name := range []string{"cn001", "cn002", "cn003"} {
 		m := &k.Members[slot]
 		copy(m.Name[:], name)

@@ -141,7 +141,7 @@ func (t *addressTracker) move(own rules.Peer, added []string, member bool) error
 	if !member || !t.leave.leftAt().IsZero() {
 		return nil
 	}
-	if err := t.loop.runCommand(protocol.OrderJoin, ""); err != nil {
+	if err := t.loop.runCommand(protocol.CommandJoin, ""); err != nil {
 		return err
 	}
 	t.loop.readRegisters()
@@ -189,19 +189,19 @@ func (l *loop) leaveAll(why string) error {
 		if l.registers[p].State == rules.RegisterVacant {
 			continue
 		}
-		if err := l.runCommand(protocol.OrderLeave, why); err != nil {
+		if err := l.runCommand(protocol.CommandLeave, why); err != nil {
 			return err
 		}
-		if err := l.plane.Apply(rules.Command{Kind: rules.CommandVacate, Level: p.Level(), Seat: p.Seat()}); err != nil {
+		if err := l.plane.Apply(rules.Operation{Kind: rules.OperationVacate, Level: p.Level(), Seat: p.Seat()}); err != nil {
 			return fmt.Errorf("vacate the register of place %d: %w", p, err)
 		}
 	}
-	return l.runCommand(protocol.OrderNone, why) // This step lets the protocol notice the vacant registers.
+	return l.runCommand(protocol.CommandNone, why) // This step lets the protocol notice the vacant registers.
 }
 
 // runCommand runs a step for a command that the daemon itself issues. why is the reason to record if the node leaves.
-func (l *loop) runCommand(o protocol.Order, why string) error {
-	return l.runStep(protocol.HostInput{Order: o}, why)
+func (l *loop) runCommand(o protocol.Command, why string) error {
+	return l.runStep(protocol.HostInput{Command: o}, why)
 }
 
 // runStep runs a step outside the loop's iterations, and reports its results immediately.
@@ -264,7 +264,7 @@ func (r *rpcListeners) update(addresses []string) error {
 func rails(cfg *config.Config, rosters []*rules.Roster) []plane.Rail {
 	var known []rules.Endpoint
 	if len(rosters) > 0 {
-		for _, seat := range rosters[0].Seats {
+		for _, seat := range rosters[0].Entries {
 			if seat.Name == cfg.Node {
 				known = seat.Rails
 			}

@@ -39,7 +39,7 @@ func TestRailsPreferKnownAddresses(t *testing.T) {
 		}
 		return e
 	}
-	rosters := []*rules.Roster{{Seats: []rules.Entry{seat("n1", "10.0.0.1:7746"), seat("n2", "10.0.0.2:7746")}}}
+	rosters := []*rules.Roster{{Entries: []rules.Entry{seat("n1", "10.0.0.1:7746"), seat("n2", "10.0.0.2:7746")}}}
 	got := rails(&config.Config{Node: "n2", Interfaces: []string{"a", "b"}}, rosters)
 	if got[0].Known != netip.MustParseAddr("10.0.0.2") || got[0].Address.IsValid() || got[1].Known.IsValid() {
 		t.Errorf("got %+v", got)
@@ -59,8 +59,8 @@ func (p *pinnedPlane) Snapshot(_ rules.Place, r *rules.Register, _ *rules.Tally,
 // The kernel's state is kept if the configuration describes the same node. Otherwise the node leaves under its previous
 // identity.
 func TestPreviousIdentityIsDetected(t *testing.T) {
-	member := rules.Register{State: rules.RegisterMember, Group: 4, Slot: 2, Incarnation: 9, BeatBallot: 1, UpperUntil: 77}
-	roster := &rules.Roster{Seats: []rules.Entry{{Slot: 2, Peer: rules.Peer{Name: "cn002", RPC: "10.0.0.2:7746", Incarnation: 9}}}}
+	member := rules.Register{State: rules.RegisterMember, Group: 4, Slot: 2, Incarnation: 9, HeartbeatBallot: 1, UpperUntil: 77}
+	roster := &rules.Roster{Entries: []rules.Entry{{Slot: 2, Peer: rules.Peer{Name: "cn002", RPC: "10.0.0.2:7746", Incarnation: 9}}}}
 	for _, c := range []struct {
 		name   string
 		change func(*plan, *rules.Register)
@@ -73,7 +73,7 @@ func TestPreviousIdentityIsDetected(t *testing.T) {
 		{"no saved roster", func(p *plan, _ *rules.Register) { p.control.Held[0], p.control.Self.Name = nil, "dn002" }, ""},
 		{"groups merged", func(p *plan, _ *rules.Register) { p.control.Top = 0 }, "from several groups to one"},
 		{"group split", func(_ *plan, r *rules.Register) { r.UpperUntil = rules.MaxTime }, "from one group to several"},
-		{"no heartbeat yet", func(_ *plan, r *rules.Register) { r.BeatBallot, r.UpperUntil = 0, rules.MaxTime }, ""},
+		{"no heartbeat yet", func(_ *plan, r *rules.Register) { r.HeartbeatBallot, r.UpperUntil = 0, rules.MaxTime }, ""},
 	} {
 		p := &plan{control: protocol.HostConfig{Top: 1, Config: protocol.Config{Group: 4, Self: rules.Peer{Name: "cn002", RPC: "10.0.0.3:7746"}}}}
 		p.control.Held[0] = []*rules.Roster{roster}
@@ -96,7 +96,7 @@ func TestPreviousIdentityIsDetected(t *testing.T) {
 // A node may be renamed to an unused name, but not to the name of another member.
 func TestNameOfAnotherMemberIsRejected(t *testing.T) {
 	plane := &pinnedPlane{register: rules.Register{State: rules.RegisterMember, Slot: 2, Incarnation: 9}}
-	roster := &rules.Roster{Seats: []rules.Entry{
+	roster := &rules.Roster{Entries: []rules.Entry{
 		{Slot: 1, Peer: rules.Peer{Name: "cn001", RPC: "10.0.0.1:7746", Incarnation: 8}},
 		{Slot: 2, Peer: rules.Peer{Name: "cn002", RPC: "10.0.0.2:7746", Incarnation: 9}},
 	}}

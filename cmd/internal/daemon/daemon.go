@@ -116,7 +116,7 @@ func (d *daemon) runLoop(ctx context.Context, previous *previousIdentity) error 
 		}
 	}
 	if since := d.warnings.leave.leftAt(); !since.IsZero() {
-		if err := d.loop.runCommand(protocol.OrderLeave, "requested by an operator on "+since.Format(time.DateTime)); err != nil {
+		if err := d.loop.runCommand(protocol.CommandLeave, "requested by an operator on "+since.Format(time.DateTime)); err != nil {
 			return err
 		}
 	}
@@ -197,8 +197,8 @@ func (d *daemon) Reload() error {
 	return d.keys.reload(d.context)
 }
 
-// Order implements api.Daemon.
-func (d *daemon) Order(ctx context.Context, o publish.Order, in protocol.HostInput) error {
+// Submit implements api.Daemon.
+func (d *daemon) Submit(ctx context.Context, o publish.Order, in protocol.HostInput) error {
 	done := make(chan error, 1)
 	if err := d.loop.offer(input{HostInput: in, done: done}); err != nil {
 		return err

@@ -363,14 +363,14 @@ func TestCommandFailsOnBusyLoop(t *testing.T) {
 	}, loop: newLoop(nil, &fakeNode{}, &fakeNode{})}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := d.Order(ctx, order, protocol.HostInput{}); !errors.Is(err, context.Canceled) ||
+	if err := d.Submit(ctx, order, protocol.HostInput{}); !errors.Is(err, context.Canceled) ||
 		!strings.Contains(err.Error(), "leave: the daemon is too busy") {
 		t.Errorf("with a loop that never runs: %v", err)
 	}
 	for len(d.loop.inbox) < inboxMax {
 		d.loop.inbox <- &input{}
 	}
-	if err := d.Order(t.Context(), order, protocol.HostInput{}); !errors.Is(err, errBusy) {
+	if err := d.Submit(t.Context(), order, protocol.HostInput{}); !errors.Is(err, errBusy) {
 		t.Errorf("full queue: %v", err)
 	}
 }

@@ -92,7 +92,7 @@ func TestOnlyJoinUndoesLeave(t *testing.T) {
 		{publish.Order{Verb: publish.Join}, false},
 	} {
 		go func() { (<-d.loop.inbox).done <- nil }()
-		must.Do(t, d.Order(t.Context(), step.order, protocol.HostInput{}))
+		must.Do(t, d.Submit(t.Context(), step.order, protocol.HostInput{}))
 		if got := !loadLeaveState(dir, "n04").leftAt().IsZero(); got != step.staysOut {
 			t.Errorf("after %+v, the next daemon stays out: %v, want %v", step.order, got, step.staysOut)
 		}
@@ -111,7 +111,7 @@ func TestUnreadableLeftFileKeepsNodeOut(t *testing.T) {
 func orderWithStateDir(t *testing.T, dir string, verb publish.Verb) (*leaveState, error) {
 	d := &daemon{effectRunner: &effectRunner{warnings: &warningSet{leave: leaveState{dir: dir}}}, loop: newLoop(nil, &fakeNode{}, &fakeNode{})}
 	go func() { (<-d.loop.inbox).done <- nil }()
-	return &d.warnings.leave, d.Order(t.Context(), publish.Order{Verb: verb}, protocol.HostInput{})
+	return &d.warnings.leave, d.Submit(t.Context(), publish.Order{Verb: verb}, protocol.HostInput{})
 }
 
 func TestUnsavedLeaveOrJoinIsAnError(t *testing.T) {

@@ -229,7 +229,7 @@ func (l *loop) stopWaitingOn(ctx context.Context) (stop func() bool) {
 }
 
 // resign transfers leadership to another node if possible. It is used at shutdown and when the disk fails.
-func (l *loop) resign() error { return l.runCommand(protocol.OrderResign, "") }
+func (l *loop) resign() error { return l.runCommand(protocol.CommandResign, "") }
 
 // iterate waits for a wake-up or a deadline, runs one step and performs its results.
 func (l *loop) iterate() error {
@@ -295,7 +295,7 @@ func (l *loop) iterate() error {
 	l.report()
 	l.updateSnapshot(now)
 	if in.done != nil {
-		in.done <- refusal(in.Order, out.Events)
+		in.done <- refusal(in.Command, out.Events)
 	}
 	return nil
 }
@@ -306,8 +306,8 @@ func (l *loop) step(now rules.Time, in protocol.HostInput) (*protocol.HostOutput
 	if in.Message != nil {
 		l.effects.observe(in.Message)
 	}
-	if in.Order == protocol.OrderLeave || in.Order == protocol.OrderJoin {
-		l.leaving = in.Order == protocol.OrderLeave
+	if in.Command == protocol.CommandLeave || in.Command == protocol.CommandJoin {
+		l.leaving = in.Command == protocol.CommandLeave
 	}
 	out := l.host.Step(now, in)
 	l.counts.steps.Add(1)
@@ -319,10 +319,10 @@ func (l *loop) step(now rules.Time, in protocol.HostInput) (*protocol.HostOutput
 	return &out, err
 }
 
-// refusal returns the reason why the protocol refused OrderRecover or OrderAbandon. It returns nil if the protocol
+// refusal returns the reason why the protocol refused CommandRecover or CommandAbandon. It returns nil if the protocol
 // accepted the command, and for all other commands.
-func refusal(o protocol.Order, events []protocol.Event) error {
-	if o != protocol.OrderRecover && o != protocol.OrderAbandon {
+func refusal(o protocol.Command, events []protocol.Event) error {
+	if o != protocol.CommandRecover && o != protocol.CommandAbandon {
 		return nil
 	}
 	for i := range events {
@@ -370,11 +370,11 @@ func (l *loop) deadline() rules.Time {
 		return min(at, l.reportAt)
 	}
 	r := &l.registers[0]
-	if r.State != rules.RegisterMember || r.BeatAt == 0 {
+	if r.State != rules.RegisterMember || r.HeartbeatAt == 0 {
 		return at
 	}
 	now := l.plane.Now()
-	switch silent := now.Since(r.BeatAt) > 2*r.Interval(); {
+	switch silent := now.Since(r.HeartbeatAt) > 2*r.Interval(); {
 	case l.valid && silent:
 		at = min(at, r.LeaseUntil, r.UpperUntil)
 	case !l.valid && !silent:
@@ -406,8 +406,8 @@ func (l *loop) Hold(held protocol.PlaceRosters) error {
 	return nil
 }
 
-// Command implements control.Driver.
-func (l *loop) Command(c rules.Command) error {
+// Operate implements control.Driver.
+func (l *loop) Operate(c rules.Operation) error {
 	if err := l.plane.Apply(c); err != nil {
 		return fmt.Errorf("apply command %d to register %d: %w", c.Kind, c.Place(), err)
 	}
@@ -429,8 +429,8 @@ func (l *loop) Message(m protocol.Envelope) error {
 	return nil
 }
 
-// Knock implements control.Driver. It sends a TCP probe to each address.
-func (l *loop) Knock(addresses []string) error {
+// SendTCPProbes implements control.Driver. It sends a TCP probe to each address.
+func (l *loop) SendTCPProbes(addresses []string) error {
 	l.effects.probe(addresses, l.probeAnswered)
 	return nil
 }

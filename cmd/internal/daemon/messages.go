@@ -15,7 +15,7 @@ func (d *daemon) newDatagrams() *datagram.Transport {
 	carrier := d.plane.(plane.DatagramCarrier)
 	t := datagram.New(datagram.Config{
 		Cluster: d.plan.cfg.Cluster, Node: d.plan.control.Self.Name, Keys: d.plan.keys,
-		Send: carrier.SendDatagrams, IsQueued: d.sender.HasQueuedContent,
+		Send: carrier.SendDatagrams, IsQueued: d.sender.HasQueuedGroupState,
 		// The loop itself receives the datagram, so it needs no wake-up. If its inbox is full, the epoch counts as lost.
 		Deliver: func(m *protocol.Message) { _ = d.loop.enqueue(input{HostInput: protocol.HostInput{Message: m}}) },
 	})
@@ -50,8 +50,8 @@ func (fx *effectRunner) peersAt(addresses []string) (peers []*rules.Peer) {
 	known := make(map[string]*rules.Peer, len(addresses))
 	for _, rosters := range slices.Backward(fx.cache.Held[:]) {
 		for _, r := range slices.Backward(rosters) {
-			for i := range r.Seats {
-				known[r.Seats[i].RPC] = &r.Seats[i].Peer
+			for i := range r.Entries {
+				known[r.Entries[i].RPC] = &r.Entries[i].Peer
 			}
 		}
 	}

@@ -122,7 +122,7 @@ func startupTicker() (due <-chan time.Time, stop func()) {
 // maxSleepFor returns the longest time that an idle loop may sleep. After that it must show that it is alive, and poll
 // for changes that cause no event. The result is at most half of the watchdog timeout.
 func maxSleepFor(grace, watchdog time.Duration) time.Duration {
-	if sleep := protocol.Nap(grace); watchdog == 0 || sleep < watchdog/2 {
+	if sleep := protocol.MaxSleep(grace); watchdog == 0 || sleep < watchdog/2 {
 		return sleep
 	}
 	return watchdog / 2

@@ -37,7 +37,7 @@ type partAccess struct {
 func (a partAccess) Offer(in protocol.HostInput) error { return a.d.loop.offer(input{HostInput: in}) }
 
 func (a partAccess) Refresh(ctx context.Context) error {
-	return a.d.Order(ctx, publish.Order{}, protocol.HostInput{})
+	return a.d.Submit(ctx, publish.Order{}, protocol.HostInput{})
 }
 
 func (a partAccess) RecordEvent(e *protocol.Event) {

@@ -53,7 +53,7 @@ func prepare(cfg *config.Config) (*plan, error) {
 		Cluster: cfg.Cluster, ClusterID: wire.ClusterID(cfg.Cluster), Rails: rails(cfg, statedir.LoadCache(cfg).Held[0]),
 		Port: cfg.Port, EtherType: cfg.EtherType, DSCP: int(cfg.DSCP),
 		Transport: cfg.Transport, Attach: cfg.Attach, Keys: frames, PinDir: cfg.PinDir, Registers: config.Registers(cfg.Socket),
-		Pacer: cfg.Pacer, Interval: cfg.Interval, Routed: len(cfg.Groups) > 1, Nap: sleep, RunsVMs: cfg.VirtualHost(),
+		Pacer: cfg.Pacer, Interval: cfg.Interval, Routed: len(cfg.Groups) > 1, MaxSleep: sleep, RunsVMs: cfg.VirtualHost(),
 	}}
 	own, err := plane.LocalEndpoints(p.options)
 	if err != nil {
@@ -102,7 +102,7 @@ func hostConfig(cfg *config.Config, self rules.Peer) (h protocol.HostConfig) {
 	h.Config = protocol.Config{
 		Cluster: cfg.Cluster, ClusterID: wire.ClusterID(cfg.Cluster), Group: group.ID, Allowed: group.Nodes, Self: self,
 		Interval: cfg.Interval, Rounds: cfg.Rounds, JoinWindow: cfg.JoinWindow, FoundWait: cfg.FoundWait,
-		AgentGrace: cfg.AgentGrace, RemoveStale: cfg.OnStale == "remove", Quarantine: cfg.Quarantine,
+		DaemonGrace: cfg.AgentGrace, RemoveStale: cfg.OnStale == "remove", Quarantine: cfg.Quarantine,
 		Prefer: cfg.Prefer, Avoid: cfg.Avoid, Founders: cfg.Founders, Contacts: cfg.ContactsOf(self.RPC), WriteBehind: true,
 	}
 	h.VirtualHosts, h.VirtualNetwork = cfg.Virtual.Offers(), cfg.Virtual.Network()

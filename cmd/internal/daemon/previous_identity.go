@@ -55,9 +55,9 @@ func (p *plan) findPreviousIdentity(plane plane.Plane) *previousIdentity {
 		}
 	case r.Group != p.control.Group:
 		previous.why = fmt.Sprintf("the configuration moved it from group %[2]d to group %[1]d", p.control.Group, r.Group)
-	case r.BeatBallot != 0 && single && p.control.Top > 0:
+	case r.HeartbeatBallot != 0 && single && p.control.Top > 0:
 		previous.why, previous.Top = "the configuration changed from one group to several", 0
-	case r.BeatBallot != 0 && !single && p.control.Top == 0:
+	case r.HeartbeatBallot != 0 && !single && p.control.Top == 0:
 		previous.why, previous.Top = "the configuration changed from several groups to one", 1
 	default:
 		return nil
@@ -73,7 +73,7 @@ func (p *plan) checkNameConflict(plane plane.Plane) error {
 	if previous == nil || previous.Self.Name == self.Name {
 		return nil
 	}
-	for _, seat := range p.control.Held[0][0].Seats {
+	for _, seat := range p.control.Held[0][0].Entries {
 		if seat.Name == self.Name && seat.RPC != self.RPC && seat.RPC != previous.Self.RPC {
 			return fmt.Errorf(
 				"the configuration names this node %s, but that is another member, at %s; this host is %s; omit `node` from a file that all nodes share. If the other member is permanently gone, run `rollcall detach --all` on this host",
@@ -130,7 +130,7 @@ const (
 func (l *loop) leaveGracefully(why string, limit time.Duration) error {
 	end := l.plane.Now().Add(limit)
 	isHeld := func(r rules.Register) bool { return r.State != rules.RegisterVacant }
-	for in := (protocol.HostInput{Order: protocol.OrderLeave}); ; {
+	for in := (protocol.HostInput{Command: protocol.CommandLeave}); ; {
 		if err := l.runStep(in, why); err != nil {
 			return err
 		}

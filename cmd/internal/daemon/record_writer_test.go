@@ -111,7 +111,7 @@ func TestLoopSurvivesFullDisk(t *testing.T) {
 		synctest.Wait()
 		s.steps = nil
 		turn(protocol.HostOutput{}, "disk error true")
-		if len(s.steps) != 2 || s.steps[0].Order != protocol.OrderResign || !s.steps[0].Unsaved || !s.steps[1].Unsaved {
+		if len(s.steps) != 2 || s.steps[0].Command != protocol.CommandResign || !s.steps[0].Unsaved || !s.steps[1].Unsaved {
 			t.Errorf("ran the steps %+v, want to resign first", s.steps)
 		}
 		turn(protocol.HostOutput{Messages: message}, "message to a")
@@ -170,7 +170,7 @@ func TestLoopNoticesStuckDisk(t *testing.T) {
 			time.Sleep(diskTimeout + 1)
 		}
 		must.Do(t, l.iterate())
-		if want := []string{"disk error true", "show"}; !cmp.Equal(s.trace, want) || s.steps[0].Order != protocol.OrderResign {
+		if want := []string{"disk error true", "show"}; !cmp.Equal(s.trace, want) || s.steps[0].Command != protocol.CommandResign {
 			t.Errorf("performed %v in the steps %+v, want to resign", s.trace, s.steps)
 		}
 		close(s.disk)
@@ -188,7 +188,7 @@ func TestLoopResignsAtTheEnd(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	must.Do(t, l.run(ctx))
-	if len(s.steps) != 1 || s.steps[0].Order != protocol.OrderResign || s.waits != 0 {
+	if len(s.steps) != 1 || s.steps[0].Command != protocol.CommandResign || s.waits != 0 {
 		t.Errorf("ran the steps %+v, and waited %d times", s.steps, s.waits)
 	}
 }

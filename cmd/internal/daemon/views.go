@@ -115,7 +115,7 @@ var registerLayout = publish.RegisterLayout{
 	Instance:   uint32(unsafe.Offsetof(rules.Register{}.Instance)),
 	Committed:  uint32(unsafe.Offsetof(rules.Register{}.Committed) + unsafe.Offsetof(rules.Commit{}.Seq)),
 	Digest:     uint32(unsafe.Offsetof(rules.Register{}.Committed) + unsafe.Offsetof(rules.Commit{}.Digest)),
-	BeatAt:     uint32(unsafe.Offsetof(rules.Register{}.BeatAt)),
+	BeatAt:     uint32(unsafe.Offsetof(rules.Register{}.HeartbeatAt)),
 	LeaseUntil: uint32(unsafe.Offsetof(rules.Register{}.LeaseUntil)),
 	UpperUntil: uint32(unsafe.Offsetof(rules.Register{}.UpperUntil)),
 	Member:     uint32(rules.RegisterMember),

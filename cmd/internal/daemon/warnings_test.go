@@ -74,7 +74,7 @@ func TestUnreachableMemberCausesWarning(t *testing.T) {
 		joined := time.Now().Add(-time.Minute)
 		b.Install(b.Installed().WithHistory(slices.Repeat([]snapshot.Moment{snapshot.MomentOf(joined)}, 3), nil))
 		own := &b.Host().Status.Group
-		own.Roster.Seats[1].RPC, own.States[1] = "10.0.0.7:7746", c.state
+		own.Roster.Entries[1].RPC, own.States[1] = "10.0.0.7:7746", c.state
 		own.Members.Set(1)
 		s := &warningSet{State: b, sender: failingSender{
 			{Address: "10.0.0.7:7746", Why: "i/o timeout", Since: joined.Add(c.since), Last: joined.Add(c.last)},

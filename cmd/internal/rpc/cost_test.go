@@ -20,9 +20,9 @@ func BenchmarkCall(b *testing.B) {
 	leave := hello("cn002")
 	leave.Kind = protocol.MessageLeave
 	part := content(1, 1, 1, 0)[0]
-	for i := 0; len(part.Content.Body) < protocol.PartMax-32; i++ { // names and random incarnations, like a view
-		part.Content.Body = fmt.Appendf(part.Content.Body, "cn%05d", i)
-		part.Content.Body = binary.LittleEndian.AppendUint64(part.Content.Body, rand.Uint64())
+	for i := 0; len(part.GroupState.Body) < protocol.PartMax-32; i++ { // names and random incarnations, like a view
+		part.GroupState.Body = fmt.Appendf(part.GroupState.Body, "cn%05d", i)
+		part.GroupState.Body = binary.LittleEndian.AppendUint64(part.GroupState.Body, rand.Uint64())
 	}
 	shared := &payload{message: part}
 	for _, c := range []struct {

@@ -81,7 +81,7 @@ func TestPriorityHandshakesBypassTheRateLimit(t *testing.T) {
 	k := key.Generate()
 	founder, other := newTestPeer(t, k, "cn001"), newTestPeer(t, k, "cn002")
 	founder.SetContacts([]string{"127.0.0.3:7746"})
-	founder.SetRosters(protocol.PlaceRosters{Rosters: []*rules.Roster{{Seats: []rules.Entry{{Peer: rules.Peer{
+	founder.SetRosters(protocol.PlaceRosters{Rosters: []*rules.Roster{{Entries: []rules.Entry{{Peer: rules.Peer{
 		RPC:   "127.0.0.4:7746",
 		Rails: []rules.Endpoint{{UDP: netip.MustParseAddrPort("127.0.0.4:1")}, {UDP: netip.MustParseAddrPort("127.0.0.5:1")}},
 	}}}}}})

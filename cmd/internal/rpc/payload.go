@@ -47,7 +47,7 @@ func (p *payload) request(ctx context.Context, to string) (*http.Request, error)
 // holds reports whether the payload contains a message equal to m. Rosters are compared by pointer, because a leader
 // sends the same one to all members.
 func (p *payload) holds(m *protocol.Message) bool {
-	if a, b := p.message.Content, m.Content; a != nil && b != nil && a.Seq != b.Seq {
+	if a, b := p.message.GroupState, m.GroupState; a != nil && b != nil && a.Seq != b.Seq {
 		return false // Reflection over the earlier epochs in the cache would delay each new one.
 	}
 	return p.message.Kind == m.Kind && p.message.Roster == m.Roster && reflect.DeepEqual(&p.message, m)
@@ -69,7 +69,7 @@ type payloads struct {
 
 // of returns the payload of a message.
 func (ps *payloads) of(m *protocol.Message) *payload {
-	if m.Roster == nil && m.Content == nil {
+	if m.Roster == nil && m.GroupState == nil {
 		return &payload{message: *m}
 	}
 	ps.mu.Lock()

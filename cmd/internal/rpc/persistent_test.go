@@ -188,7 +188,7 @@ func TestEveryPeerGetsKeepAlivesAtRest(t *testing.T) {
 		all = append(all, fmt.Sprint("a", i))
 		last[all[i]] = now
 	}
-	for end := now.Add(3 * persistentFor); now.Before(end); now = now.Add(protocol.Nap(time.Hour)) {
+	for end := now.Add(3 * persistentFor); now.Before(end); now = now.Add(protocol.MaxSleep(time.Hour)) {
 		for _, to := range all {
 			if now.Sub(last[to]) >= persistentFor {
 				t.Fatalf("peer %s of %d got no keep-alive for %v", to, len(all), persistentFor)

@@ -23,7 +23,7 @@ func Deferrable(m *protocol.Message) bool {
 	if m.Level == 0 {
 		return m.Kind == protocol.MessageJoin || m.Kind == protocol.MessageAnswer
 	}
-	return m.Kind == protocol.MessageWant || m.Kind == protocol.MessageContent
+	return m.Kind == protocol.MessageWant || m.Kind == protocol.MessageGroupState
 }
 
 // SetContacts gives priority to the daemons at these addresses, in both directions.
@@ -38,8 +38,8 @@ func (s *Sender) SetRosters(held protocol.PlaceRosters) {
 	var addresses []string
 	seen := map[string]bool{}
 	for _, r := range held.Rosters {
-		for i := range r.Seats {
-			if p := &r.Seats[i].Peer; !seen[p.RPC] {
+		for i := range r.Entries {
+			if p := &r.Entries[i].Peer; !seen[p.RPC] {
 				seen[p.RPC] = true
 				s.AddPeer(p)
 				addresses = append(addresses, p.RPC)

@@ -54,19 +54,19 @@ func topicOf(p *payload) topic {
 	if m.Kind == protocol.MessageWant { // only the newest base matters
 		t.version = 0
 	}
-	if m.Content != nil && !isLargeContent(m) {
+	if m.GroupState != nil && !isLargeGroupState(m) {
 		t.delta = p
 	}
 	return t
 }
 
-func isLargeContent(m *protocol.Message) bool {
-	return m.Content != nil && (m.Content.Parts > 1 || len(m.Content.Body) >= compressMin)
+func isLargeGroupState(m *protocol.Message) bool {
+	return m.GroupState != nil && (m.GroupState.Parts > 1 || len(m.GroupState.Body) >= compressMin)
 }
 
 // isComplete reports whether all parts of the transfer have been added.
 func (t *transfer) isComplete() bool {
-	c := t.parts[0].message.Content
+	c := t.parts[0].message.GroupState
 	return c == nil || len(t.parts) >= c.Parts
 }
 
@@ -81,12 +81,12 @@ type queue struct {
 
 // add queues a message, and returns the number of messages that it dropped to make room.
 func (q *queue) add(p *payload, now time.Time) (dropped int) {
-	if c := p.message.Content; c != nil && c.Part > 0 {
+	if c := p.message.GroupState; c != nil && c.Part > 0 {
 		q.addPart(p)
 		return 0
 	}
 	t := &transfer{topic: topicOf(p), parts: []*payload{p}, queued: now}
-	if q.current != nil && isLargeContent(&p.message) && q.current.parts[0].holds(&p.message) {
+	if q.current != nil && isLargeGroupState(&p.message) && q.current.parts[0].holds(&p.message) {
 		return 0 // the receiver repeated its request while the group state is in transit
 	}
 	if i := slices.IndexFunc(q.waiting, func(old *transfer) bool { return old.topic == t.topic }); i >= 0 {
@@ -107,22 +107,22 @@ func (q *queue) add(p *payload, now time.Time) (dropped int) {
 // addPart appends a later part to its transfer. It ignores the part if the first one was ignored or has failed.
 // Forwarded parts arrive between other messages, so several transfers can be incomplete.
 func (q *queue) addPart(p *payload) {
-	topic, c := topicOf(p), p.message.Content
+	topic, c := topicOf(p), p.message.GroupState
 	for _, t := range append([]*transfer{q.current}, q.waiting...) {
 		if t == nil || t.topic != topic || t.isComplete() {
 			continue
 		}
-		if first := t.parts[0].message.Content; c.Part == len(t.parts) && c.Seq == first.Seq && c.Parts == first.Parts {
+		if first := t.parts[0].message.GroupState; c.Part == len(t.parts) && c.Seq == first.Seq && c.Parts == first.Parts {
 			t.parts = append(t.parts, p)
 			return
 		}
 	}
 }
 
-// hasContent reports whether any transfer is a group state.
-func (q *queue) hasContent() bool {
-	isContent := func(t *transfer) bool { return t != nil && t.topic.kind == protocol.MessageContent }
-	return isContent(q.current) || slices.ContainsFunc(q.waiting, isContent)
+// hasGroupState reports whether any transfer is a group state.
+func (q *queue) hasGroupState() bool {
+	isGroupState := func(t *transfer) bool { return t != nil && t.topic.kind == protocol.MessageGroupState }
+	return isGroupState(q.current) || slices.ContainsFunc(q.waiting, isGroupState)
 }
 
 // next returns the transfer to send from, or nil if no part is ready.

@@ -17,8 +17,8 @@ import (
 func content(level uint8, seq uint64, parts, size int) (all []protocol.Message) {
 	for i := range parts {
 		m := hello("cn002")
-		m.Kind, m.Instance, m.Level = protocol.MessageContent, 1, level
-		m.Content = &protocol.Content{Seq: seq, Part: i, Parts: parts, Body: bytes.Repeat([]byte{byte(seq)}, size)}
+		m.Kind, m.Instance, m.Level = protocol.MessageGroupState, 1, level
+		m.GroupState = &protocol.GroupState{Seq: seq, Part: i, Parts: parts, Body: bytes.Repeat([]byte{byte(seq)}, size)}
 		all = append(all, m)
 	}
 	return all
@@ -175,7 +175,7 @@ func TestQueueKeepsInterleavedTransfers(t *testing.T) {
 		sent := map[protocol.MessageKind]int{}
 		drain := func() {
 			for p := q.peek(); p != nil; p = q.peek() {
-				if p.message.Content.Part == sent[p.message.Kind] {
+				if p.message.GroupState.Part == sent[p.message.Kind] {
 					sent[p.message.Kind]++
 				}
 				q.pop()
@@ -189,7 +189,7 @@ func TestQueueKeepsInterleavedTransfers(t *testing.T) {
 				drain()
 			}
 		}
-		if drain(); sent[protocol.MessageContent] != 3 || sent[protocol.MessageForward] != 3 || len(q.waiting) > 0 {
+		if drain(); sent[protocol.MessageGroupState] != 3 || sent[protocol.MessageForward] != 3 || len(q.waiting) > 0 {
 			t.Errorf("the queue sent %v in order and keeps %d transfers, want 3 parts of each", sent, len(q.waiting))
 		}
 	}
@@ -197,7 +197,7 @@ func TestQueueKeepsInterleavedTransfers(t *testing.T) {
 
 func drainParts(q *queue) (l []string) {
 	for p := q.peek(); p != nil; p = q.peek() {
-		l = append(l, fmt.Sprintf("%d/%d", p.message.Content.Part, p.message.Content.Parts))
+		l = append(l, fmt.Sprintf("%d/%d", p.message.GroupState.Part, p.message.GroupState.Parts))
 		q.pop()
 		q.delivered()
 	}
@@ -239,7 +239,7 @@ func TestQueueIgnoresPartOfOtherMessage(t *testing.T) {
 	var q queue
 	m := protocol.Message{Kind: protocol.MessageForward, Forward: &protocol.Forward{To: "far:1", Kind: protocol.MessageWant}}
 	q.add(&payload{message: m}, time.Now())
-	m.Content = &protocol.Content{Part: 1, Parts: 2}
+	m.GroupState = &protocol.GroupState{Part: 1, Parts: 2}
 	if q.add(&payload{message: m}, time.Now()); len(q.waiting) != 1 || len(q.waiting[0].parts) != 1 {
 		t.Error("the queue has accepted the stray part")
 	}

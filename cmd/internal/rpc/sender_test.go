@@ -25,16 +25,16 @@ func TestLargestContentArrives(t *testing.T) {
 	defer sender.Close()
 	const parts = (rules.PerBranch*rules.Slots*(rules.NameMax+16) + protocol.PartMax - 1) / protocol.PartMax
 	m := hello("cn002")
-	m.Kind, m.Instance, m.Level = protocol.MessageContent, 1, 1
+	m.Kind, m.Instance, m.Level = protocol.MessageGroupState, 1, 1
 	random := rand.NewChaCha8([32]byte{}) // Random data is the worst case for compression.
 	for i := range parts {
-		m.Content = &protocol.Content{Seq: 7, Part: i, Parts: parts, Body: make([]byte, protocol.PartMax)}
-		_, _ = random.Read(m.Content.Body)
+		m.GroupState = &protocol.GroupState{Seq: 7, Part: i, Parts: parts, Body: make([]byte, protocol.PartMax)}
+		_, _ = random.Read(m.GroupState.Body)
 		sender.Send(protocol.Envelope{To: addr, Message: m})
 	}
 	for i := range parts {
-		if got := <-taken; got.Content.Part != i || len(got.Content.Body) != protocol.PartMax {
-			t.Fatalf("part %d with %d bytes arrived at position %d", got.Content.Part, len(got.Content.Body), i)
+		if got := <-taken; got.GroupState.Part != i || len(got.GroupState.Body) != protocol.PartMax {
+			t.Fatalf("part %d with %d bytes arrived at position %d", got.GroupState.Part, len(got.GroupState.Body), i)
 		}
 	}
 	if _, failed := sender.Counts(); failed != 0 {
@@ -50,7 +50,7 @@ func TestLargeMessagesAreCompressed(t *testing.T) {
 	m := hello("cn002")
 	m.Kind, m.Instance, m.Roster = protocol.MessageRoster, 1, &rules.Roster{}
 	for slot := range uint16(rules.Slots) {
-		m.Roster.Seats = append(m.Roster.Seats, rules.Entry{
+		m.Roster.Entries = append(m.Roster.Entries, rules.Entry{
 			Slot: slot, Peer: rules.Peer{Name: fmt.Sprintf("cn%03d", slot), Incarnation: 1, RPC: "10.0.0.1:7746"},
 		})
 	}

@@ -15,7 +15,7 @@ import (
 type PeerState struct {
 	From  rules.Peer
 	at    rules.Time
-	state record.FoundState
+	state record.BootstrapState
 	// leader is the name of the leader that the sender follows, which shows that its instance is running. It is empty
 	// if the sender follows none.
 	leader string
@@ -86,11 +86,11 @@ func (f *Founder) silentVoters(n Node, known *record.InstanceRecord) (silent []r
 
 // Sought returns the list of silent voters that this node adds to its answers to join requests while it queries, or nil
 // if there is none. A receiver that knows one of them under another address passes the query on.
-func (f *Founder) Sought(now rules.Time) *record.FoundState {
+func (f *Founder) Sought(now rules.Time) *record.BootstrapState {
 	if len(f.silent) == 0 || f.nextQueryAt.Before(now) {
 		return nil
 	}
-	return &record.FoundState{Record: record.InstanceRecord{Voters: f.silent[:min(len(f.silent), record.FoundersMax)]}}
+	return &record.BootstrapState{Record: record.InstanceRecord{Voters: f.silent[:min(len(f.silent), record.FoundersMax)]}}
 }
 
 // possibleVoters returns the voters of every view that may still be running. A voter appears once for each such view,
@@ -106,9 +106,9 @@ func (f *Founder) possibleVoters(known *record.InstanceRecord) (voters []record.
 	return voters
 }
 
-// ReportState sends this node's FoundState to the sender of m.
+// ReportState sends this node's BootstrapState to the sender of m.
 func (f *Founder) ReportState(n Node, m *protocol.Message) {
-	s := record.FoundState{
+	s := record.BootstrapState{
 		Record: n.Record().InstanceRecord, QuietMS: uint64(max(f.quietTime(n), 0) / time.Millisecond), Left: n.Role() == member.Left,
 		Volatile: !n.Config().IsFounder(),
 	}
@@ -139,7 +139,7 @@ func (f *Founder) NoteState(now rules.Time, m *protocol.Message) {
 	if m.Answer != nil && m.Answer.Status == protocol.AnswerMember {
 		heard.leader = m.Answer.Why
 		old := slices.DeleteFunc(f.LeaderReports, func(s PeerState) bool { return s.From.Name == m.From.Name || now.Since(s.at) > protocol.FreshFor })
-		f.LeaderReports = append(old, PeerState{From: m.From, at: now, state: record.FoundState{Register: m.State.Register}, leader: heard.leader})
+		f.LeaderReports = append(old, PeerState{From: m.From, at: now, state: record.BootstrapState{Register: m.State.Register}, leader: heard.leader})
 	}
 	if s := f.stateOf(m.From.Name); s != nil {
 		if !record.Same(&s.state.Record, &heard.state.Record) {
@@ -186,7 +186,7 @@ func (f *Founder) stateOf(name string) *PeerState {
 // vote (see storeVote). Otherwise their votes for this node's proposal keep that restart from ever beginning.
 func (f *Founder) mergedRecord(n Node, maxAge time.Duration) record.InstanceRecord {
 	known := n.Record().InstanceRecord
-	var reported []record.FoundVote
+	var reported []record.BootstrapVote
 	for i := range f.States {
 		heard := f.States[i].state.Record
 		if n.Now().Since(f.States[i].at) > maxAge {
@@ -201,20 +201,20 @@ func (f *Founder) mergedRecord(n Node, maxAge time.Duration) record.InstanceReco
 	for i := range reported { // A rebooted voter may know no instance, and has then noted no generation.
 		record.NoteAttempt(&known, record.VotedFor(&reported[i]))
 	}
-	known.Votes = slices.DeleteFunc(slices.Clone(known.Votes), func(v record.FoundVote) bool { return f.isWithdrawn(n, &v) })
+	known.Votes = slices.DeleteFunc(slices.Clone(known.Votes), func(v record.BootstrapVote) bool { return f.isWithdrawn(n, &v) })
 	return known
 }
 
 // outbidsRestart reports whether v is a vote for a restart that is earlier than this node's present or next proposal.
-func (f *Founder) outbidsRestart(v record.FoundVote) bool {
+func (f *Founder) outbidsRestart(v record.BootstrapVote) bool {
 	return v.Generation > 1 && (f.Proposed == record.Lifetime{} || record.VotedFor(&v).Before(f.Proposed))
 }
 
 // isWithdrawn reports whether the proposal of a vote is known to be withdrawn. The proposer may be this node. Any
 // other proposer must still answer, because a voter that cannot ask it keeps its vote, and refuses evidence without it.
-func (f *Founder) isWithdrawn(n Node, v *record.FoundVote) bool {
+func (f *Founder) isWithdrawn(n Node, v *record.BootstrapVote) bool {
 	if v.Proposer == n.Config().Self.Name {
-		return record.Withdrew(&record.FoundState{Register: n.Register().Instance, Record: n.Record().InstanceRecord}, v)
+		return record.Withdrew(&record.BootstrapState{Register: n.Register().Instance, Record: n.Record().InstanceRecord}, v)
 	}
 	s := f.freshAnswer(n, v.Proposer, answerTTL(n))
 	return record.Withdrew(&s.state, v)

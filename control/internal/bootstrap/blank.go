@@ -23,7 +23,7 @@ import (
 // early.
 func Learn(n Node, m *protocol.Message) {
 	leads := m.Standing != nil && m.Answer != nil && m.Answer.Why == m.From.Name
-	voted := slices.ContainsFunc(n.Record().Votes, func(v record.FoundVote) bool {
+	voted := slices.ContainsFunc(n.Record().Votes, func(v record.BootstrapVote) bool {
 		return record.VotedFor(&v) == record.Current(&m.State.Record) && v.Proposer != n.Config().Self.Name
 	})
 	if leads {
@@ -46,7 +46,7 @@ func (f *Founder) NoteFirstRoster(n Node, l record.Lifetime, m *protocol.Message
 		return
 	}
 	f.WithdrawProposal(n)
-	r.DropVotes(func(v *record.FoundVote) bool { return record.VotedFor(v).Before(l) })
+	r.DropVotes(func(v *record.BootstrapVote) bool { return record.VotedFor(v).Before(l) })
 	r.Vouch()
 	if len(r.Votes) == 0 {
 		r.VoteFor(l, m.From.Name, m.Roster)

@@ -87,7 +87,7 @@ func drawIdentity(n Node) record.Identity { return record.Identity(n.Register().
 func (f *Founder) FirstFounders(n Node) record.FounderList {
 	known := &f.Evidence
 	// A vote for the instance in which the list began is as good as a record, because the voter has forgotten nothing.
-	isForFirst := func(v record.FoundVote) bool { return v.Instance == known.Founders.Version.Instance }
+	isForFirst := func(v record.BootstrapVote) bool { return v.Instance == known.Founders.Version.Instance }
 	switch isVouched := f.Restarts || len(f.withRecords(n, f.Votes)) > 0 || slices.ContainsFunc(known.Votes, isForFirst); {
 	case !isVouched && known.Founders.Identity() != 0:
 		return record.FirstList(drawIdentity(n), n.Config().Founders, f.Proposed)

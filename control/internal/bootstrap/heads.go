@@ -14,7 +14,7 @@ import (
 func withAbsentHeads(n Node, r *rules.Roster) *rules.Roster {
 	c := n.Config()
 	for _, name := range c.Founders {
-		hasRoom := len(r.Seats) < min(len(c.Founders), rules.SeatsMax)
+		hasRoom := len(r.Entries) < min(len(c.Founders), rules.SeatsMax)
 		if c.CountsAbsentHeads() && hasRoom && r.Named(name) == nil {
 			slot := member.FreeSlot(r, c.FirstVoterSlot(), rules.Bitmap{})
 			r = r.With(rules.Entry{Slot: slot, Peer: rules.Peer{Name: name, RPC: c.AddressByName(name), Incarnation: member.AbsentHead}})

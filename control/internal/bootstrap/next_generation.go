@@ -25,7 +25,7 @@ import (
 // no node has voted for a later one.
 func (f *Founder) registersSurvive(n Node, known *record.InstanceRecord) bool {
 	if known.Instance <= f.Abandoned || lacksOnlyRecord(n) ||
-		slices.ContainsFunc(known.Votes, func(v record.FoundVote) bool { return v.Instance > known.Instance }) {
+		slices.ContainsFunc(known.Votes, func(v record.BootstrapVote) bool { return v.Instance > known.Instance }) {
 		return false
 	}
 	return max(n.Register().Instance, n.Host().HostInstance) == known.Instance || slices.ContainsFunc(f.States, func(s PeerState) bool {
@@ -61,7 +61,7 @@ func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord) bool {
 		}
 		return promised.Generation() <= record.Current(known).Generation
 	}
-	return !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), func(old record.FoundVote) bool { return !record.IsQuorum(&old, holds) })
+	return !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), func(old record.BootstrapVote) bool { return !record.IsQuorum(&old, holds) })
 }
 
 // missesProbes reports whether the named node holds a register that answers queries, but no frames.
@@ -80,12 +80,12 @@ func (f *Founder) missesProbes(n Node, name string) bool {
 // costs at most one for each founder that had none.
 func (f *Founder) awaitsElection(n Node, known *record.InstanceRecord) bool {
 	e := &f.election
-	lacksFrames := record.IsQuorum(&record.FoundVote{Voters: known.Voters}, func(name string) bool { return f.missesProbes(n, name) })
+	lacksFrames := record.IsQuorum(&record.BootstrapVote{Voters: known.Voters}, func(name string) bool { return f.missesProbes(n, name) })
 	if lacksFrames || !f.Restarts || !f.canElectLeader(n, known) {
 		e.since = 0
 		return lacksFrames
 	}
-	if e.since == 0 || e.since < n.Register().BeatAt || n.Now().Since(e.checkedAt) > answerTTL(n) {
+	if e.since == 0 || e.since < n.Register().HeartbeatAt || n.Now().Since(e.checkedAt) > answerTTL(n) {
 		e.since = n.Now()
 	}
 	e.checkedAt = n.Now()
@@ -152,7 +152,7 @@ func (f *Founder) isOmitted(name string) bool {
 
 // Newcomers returns the slots of a roster whose nodes have no register yet.
 func (f *Founder) Newcomers(n Node, r *rules.Roster) (b rules.Bitmap) {
-	for _, e := range r.Seats {
+	for _, e := range r.Entries {
 		if e.Name != n.Config().Self.Name && f.answerOf(e.Name).Standing == nil {
 			b.Set(e.Slot)
 		}

@@ -20,7 +20,7 @@ func (f *Founder) LatestInstance(n Node) uint32 {
 // Abandon declares the instances up to the given one dead, until this node follows a leader again.
 func (f *Founder) Abandon(n Node, instance uint32) {
 	f.Abandoned, f.ignoresDuplicate = max(f.Abandoned, instance), true
-	n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Instance <= instance })
+	n.Record().DropVotes(func(v *record.BootstrapVote) bool { return v.Instance <= instance })
 }
 
 // WhyBound explains that a vote keeps this node out of a running cluster. It returns the zero value if none does. Only
@@ -41,5 +41,5 @@ func (f *Founder) CancelVotes(n Node) bool {
 		return false
 	}
 	proposer := n.Record().Votes[len(n.Record().Votes)-1].Proposer
-	return n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Proposer == proposer })
+	return n.Record().DropVotes(func(v *record.BootstrapVote) bool { return v.Proposer == proposer })
 }

@@ -151,7 +151,7 @@ func (f *Founder) rosterOfFounders(n Node, ready []rules.Peer) *rules.Roster {
 	}
 	r := new(rules.Roster)
 	for i, p := range ready[:min(len(ready), rules.Slots-int(c.FirstVoterSlot()))] {
-		r.Seats = append(r.Seats, rules.Entry{Slot: c.FirstVoterSlot() + uint16(i), Peer: p})
+		r.Entries = append(r.Entries, rules.Entry{Slot: c.FirstVoterSlot() + uint16(i), Peer: p})
 	}
 	return r
 }
@@ -171,7 +171,7 @@ func (f *Founder) Proposer(n Node) string {
 func (f *Founder) askForVotes(n Node) {
 	m := protocol.Message{
 		Kind: protocol.MessagePropose, Instance: f.Proposed.Instance, Version: uint64(f.Proposed.Generation),
-		Roster: f.Roster, State: &record.FoundState{Record: f.Evidence},
+		Roster: f.Roster, State: &record.BootstrapState{Record: f.Evidence},
 	}
 	asked := map[string]bool{}
 	ask := func(name, rpc string) {
@@ -180,8 +180,8 @@ func (f *Founder) askForVotes(n Node) {
 			n.SendMessage(rpc, m)
 		}
 	}
-	for i := range f.Roster.Seats {
-		ask(f.Roster.Seats[i].Name, f.Roster.Seats[i].RPC)
+	for i := range f.Roster.Entries {
+		ask(f.Roster.Entries[i].Name, f.Roster.Entries[i].RPC)
 	}
 	for i := range f.States {
 		if p := &f.States[i].From; f.isOmitted(p.Name) {
@@ -232,7 +232,7 @@ func (f *Founder) shouldKeepProposal(n Node) bool {
 // current proposal, and a restart ignores that the instance was closed.
 func (f *Founder) asEvidence(n Node, known record.InstanceRecord) record.InstanceRecord {
 	known.Closed = f.staysClosed(&known)
-	known.Votes = slices.DeleteFunc(slices.Clone(known.Votes), func(v record.FoundVote) bool {
+	known.Votes = slices.DeleteFunc(slices.Clone(known.Votes), func(v record.BootstrapVote) bool {
 		return record.VotedFor(&v) == f.Proposed && v.Proposer == n.Config().Self.Name
 	})
 	return known
@@ -242,7 +242,7 @@ func (f *Founder) asEvidence(n Node, known record.InstanceRecord) record.Instanc
 // were any.
 func (f *Founder) WithdrawProposal(n Node) bool {
 	f.Proposed, f.Votes = record.Lifetime{}, nil
-	return n.Record().DropVotes(func(v *record.FoundVote) bool { return v.Proposer == n.Config().Self.Name })
+	return n.Record().DropVotes(func(v *record.BootstrapVote) bool { return v.Proposer == n.Config().Self.Name })
 }
 
 // staysClosed reports whether a shutdown has ended the instance. If registers survive, some members missed the

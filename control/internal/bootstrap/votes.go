@@ -65,7 +65,7 @@ func (f *Founder) storeVote(n Node, m *protocol.Message, l record.Lifetime) bool
 // running cluster. The node otherwise keeps it, because the first view needs this incarnation.
 func (f *Founder) ShouldForgetVotes(n Node) bool {
 	votes := n.Record().Votes
-	return slices.ContainsFunc(votes[max(len(votes)-1, 0):], func(v record.FoundVote) bool {
+	return slices.ContainsFunc(votes[max(len(votes)-1, 0):], func(v record.BootstrapVote) bool {
 		mayForget := !n.Config().IsFounder() && n.Register().State == rules.RegisterVacant
 		proposer := f.freshAnswer(n, v.Proposer, turnLength(n))
 		isOpen := n.Now().Since(f.votedAt) <= turnLength(n) || record.HasVote(&proposer.state.Record, record.VotedFor(&v), v.Proposer)
@@ -122,7 +122,7 @@ func (f *Founder) Suffices(n Node, known *record.InstanceRecord, votes func(name
 	leaversCount := f.Restarts && !f.closed && !n.Config().CountsAbsentHeads()
 	founders := f.holders(n, func(name string) bool { return votes(name) && (!f.hasLeft(name) || leaversCount) })
 	isMajority := f.quorums(n, known).AreMetBy(founders) && f.coversLastMajority(n, known, votes)
-	mayContinue := func(old record.FoundVote) bool {
+	mayContinue := func(old record.BootstrapVote) bool {
 		return record.IsQuorum(&old, func(name string) bool { return name != "" && !votes(name) })
 	}
 	return (isMajority || f.hasDecidingVote(n, known, founders)) && !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), mayContinue)

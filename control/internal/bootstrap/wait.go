@@ -69,7 +69,7 @@ func (f *Founder) allAnswered(n Node, known *record.InstanceRecord) bool {
 	}
 	last := *known
 	last.Closed = false
-	mayRun := func(old record.FoundVote) bool { return !record.IsQuorum(&old, vacant) }
+	mayRun := func(old record.BootstrapVote) bool { return !record.IsQuorum(&old, vacant) }
 	return known.Closed && !slices.ContainsFunc(record.PossiblyRunning(&last, 0), mayRun)
 }
 

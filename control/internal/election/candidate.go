@@ -116,7 +116,7 @@ func (c *Candidate) CollectRefusals(n *member.State) {
 
 // HasLostQuorum reports whether no quorum answered this candidate, and no leader has been heard since.
 func (c *Candidate) HasLostQuorum(r *rules.Register) bool {
-	return c.ReportedLoss && r.BeatAt <= c.StartedAt
+	return c.ReportedLoss && r.HeartbeatAt <= c.StartedAt
 }
 
 // HighestAccepted returns the highest proposal that any promising node has accepted, and whether one of those nodes

@@ -43,10 +43,10 @@ const Deputies = 3
 
 // WatchLeader tracks the silence of the leader, and probes the group if this node is one of the Deputies.
 func (f *Follower) WatchLeader(n *member.State, i time.Duration) {
-	if !f.Active || f.Since != n.Reg.BeatAt { // A new period of silence begins.
-		*f = Follower{Active: true, Leader: n.Reg.Leader(), Since: n.Reg.BeatAt, NextProbeAt: n.Now, CampaignAt: f.CampaignAt}
+	if !f.Active || f.Since != n.Reg.HeartbeatAt { // A new period of silence begins.
+		*f = Follower{Active: true, Leader: n.Reg.Leader(), Since: n.Reg.HeartbeatAt, NextProbeAt: n.Now, CampaignAt: f.CampaignAt}
 		f.Probed = n.Reg.Accepted.New.Or(n.Reg.Accepted.Old).Or(n.Reg.Committed.Members)
-		n.Command(rules.Command{Kind: rules.CommandAsk, WindowNS: uint64(n.Reg.Rounds) * uint64(i)})
+		n.Operate(rules.Operation{Kind: rules.OperationAsk, WindowNS: uint64(n.Reg.Rounds) * uint64(i)})
 	}
 	if n.Rank() >= Deputies {
 		return
@@ -140,7 +140,7 @@ func (f *Follower) NoteProbesSent(at rules.Time) {
 // won.
 func (f *Follower) DeferToCandidate(n *member.State) {
 	p := n.Reg.Promised
-	if p <= n.Reg.BeatBallot || p.Slot() == n.Reg.Slot || p <= f.rivalBallot {
+	if p <= n.Reg.HeartbeatBallot || p.Slot() == n.Reg.Slot || p <= f.rivalBallot {
 		return
 	}
 	f.rivalBallot, f.CampaignAt = p, max(f.CampaignAt, n.Now.Add(2*n.Reg.Interval()))

@@ -11,7 +11,7 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// GroupChanges compares two group states, either of which may be nil. It implements Contents.Changes.
+// GroupChanges compares two group states, either of which may be nil. It implements GroupStateCodec.Changes.
 func GroupChanges(from, to *view.Group) (c protocol.Changes) {
 	var groups [len(changeNames)][]string
 	eachChanged(from, to, func(from, to *view.Group) {

@@ -10,11 +10,11 @@ import (
 // members ask for the same state. They all get the same slice, so a driver also needs to compress it only once.
 type Codec struct {
 	// packed is indexed by level, because a leader sends both its group's state and the top level's.
-	packed [rules.Levels]packedContent
+	packed [rules.Levels]packedGroupState
 }
 
-// packedContent holds the encodings of one group state.
-type packedContent struct {
+// packedGroupState holds the encodings of one group state.
+type packedGroupState struct {
 	of       *view.Group
 	instance uint32
 	bodies   map[*view.Group][]byte // by base; the key nil stands for the full state
@@ -28,7 +28,7 @@ const packedMax = 9
 func (c *Codec) Pack(cluster string, instance uint32, base, g *view.Group) ([]byte, error) {
 	p := &c.packed[g.Level]
 	if p.of != g || p.instance != instance {
-		*p = packedContent{of: g, instance: instance, bodies: map[*view.Group][]byte{}}
+		*p = packedGroupState{of: g, instance: instance, bodies: map[*view.Group][]byte{}}
 	}
 	if body, ok := p.bodies[base]; ok {
 		return body, nil

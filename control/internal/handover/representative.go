@@ -64,7 +64,7 @@ func (r *Representative) Retire(n *member.State, reg, group *rules.Register, now
 	appointed := joining && assignedBallot(n).Term() == 0
 	// An appointed host cannot form its group until it has the slot, so its wait starts then. If this host is cut off
 	// from the level above, the time without a leader may be due to a stall.
-	if appointed || reg.State == rules.RegisterMember && now.Since(reg.BeatAt) >= reg.Calm() {
+	if appointed || reg.State == rules.RegisterMember && now.Since(reg.HeartbeatAt) >= reg.Calm() {
 		r.notLeadingSince = now
 	}
 	switch {

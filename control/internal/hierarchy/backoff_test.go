@@ -54,7 +54,7 @@ func crowdMember(slot uint16) *Host {
 	r := &h.in.Registers[0]
 	*r = rules.Register{
 		State: rules.RegisterMember, Instance: 3, Slot: slot, Incarnation: 100 + uint64(slot), Epoch: 7,
-		BeatBallot: rules.NewBallot(1, 1, 0),
+		HeartbeatBallot: rules.NewBallot(1, 1, 0),
 	}
 	for s := range uint16(rules.Slots) {
 		r.Committed.Members.Set(s)

@@ -33,14 +33,14 @@ func newListeningFounder() *listeningFounder {
 
 // bootstrapsWithin runs the founder until it bootstraps, or for the given time. If beats is set, the founder overhears
 // a heartbeat once per interval. It receives the given input in every step.
-func (f *listeningFounder) bootstrapsWithin(d time.Duration, beats bool, in protocol.HostInput) bool {
+func (f *listeningFounder) bootstrapsWithin(d time.Duration, heartbeats bool, in protocol.HostInput) bool {
 	in.Registers, in.Tallies = &f.registers, new([rules.Levels]*rules.Tally)
 	for step, end := 1, f.now.Add(d); f.now.Before(end); step, f.now = step+1, f.now.Add(protocol.OverhearEvery) {
-		if beats && step%2 == 0 {
+		if heartbeats && step%2 == 0 {
 			f.overheard++
 		}
 		f.Overhear(f.now, f.overheard)
-		if slices.ContainsFunc(f.Step(f.now, in).Events, func(e protocol.Event) bool { return e.Kind == protocol.EventFounded }) {
+		if slices.ContainsFunc(f.Step(f.now, in).Events, func(e protocol.Event) bool { return e.Kind == protocol.EventBootstrapped }) {
 			return true
 		}
 	}
@@ -66,14 +66,14 @@ func TestFounderBootstrapsWithoutDuplicate(t *testing.T) {
 		Instance: 1, Holds: true,
 	}
 	for name, c := range map[string]struct {
-		beats bool
-		in    protocol.HostInput
+		heartbeats bool
+		in         protocol.HostInput
 	}{
 		"the network is quiet":                 {false, protocol.HostInput{}},
 		"the frames are from its own cluster":  {true, protocol.HostInput{Message: member}},
-		"the operator abandons the other side": {true, protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 1}},
+		"the operator abandons the other side": {true, protocol.HostInput{Command: protocol.CommandAbandon, Abandon: 1}},
 	} {
-		if !newListeningFounder().bootstrapsWithin(3*time.Second, c.beats, c.in) {
+		if !newListeningFounder().bootstrapsWithin(3*time.Second, c.heartbeats, c.in) {
 			t.Errorf("%s, but the founder does not bootstrap", name)
 		}
 	}
@@ -94,7 +94,7 @@ func TestLiveGroupPreventsBootstrap(t *testing.T) {
 			registers[p].Incarnation = uint64(1 + p)
 		}
 		ready := &protocol.Message{
-			Kind: protocol.MessageState, Cluster: "story", Level: 1, From: fixture.Peer("b", 9), State: &record.FoundState{QuietMS: 60_000},
+			Kind: protocol.MessageState, Cluster: "story", Level: 1, From: fixture.Peer("b", 9), State: &record.BootstrapState{QuietMS: 60_000},
 		}
 		member := &protocol.Message{
 			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 3, From: fixture.Peer("m", 8),
@@ -138,7 +138,7 @@ func TestFounderEndsGroupOfEarlierInstance(t *testing.T) {
 			Kind: protocol.MessageAnswer, Cluster: "story", Instance: held, From: fixture.Peer("m", 8),
 			Answer: &protocol.Answer{Status: protocol.AnswerWaiting},
 		})
-		vacates := slices.ContainsFunc(out.Commands, func(c rules.Command) bool { return c.Kind == rules.CommandVacate })
+		vacates := slices.ContainsFunc(out.Operations, func(c rules.Operation) bool { return c.Kind == rules.OperationVacate })
 		tells := slices.ContainsFunc(step(h.cfg.FoundWait, nil).Messages, func(e protocol.Envelope) bool {
 			return e.To == "m:7746" && e.Message.Kind == protocol.MessageState && e.Message.State.Record.Instance == 3
 		})
@@ -243,7 +243,7 @@ func TestRunningInstanceIsNotAbandoned(t *testing.T) {
 	}
 	stateWithLeader := func(leader string) *protocol.Message {
 		m := &protocol.Message{
-			Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("c", 7), Instance: 3, State: &record.FoundState{Register: 3},
+			Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("c", 7), Instance: 3, State: &record.BootstrapState{Register: 3},
 		}
 		if leader != "" {
 			m.Answer = &protocol.Answer{Status: protocol.AnswerMember, Why: leader}
@@ -257,7 +257,7 @@ func TestRunningInstanceIsNotAbandoned(t *testing.T) {
 	if awaits := status.Group.Reason(); awaits != awaiting.LeaderUnreachable.Reason(lacks) {
 		t.Errorf("the founder awaits %q, want %q", awaits, lacks)
 	}
-	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 3}); !strings.Contains(why, lacks) ||
+	if why := step(protocol.HostInput{Command: protocol.CommandAbandon, Abandon: 3}); !strings.Contains(why, lacks) ||
 		h.nodes[0].ForTest().Founder.Abandoned != 0 {
 		t.Errorf("the founder abandoned instance %d with the refusal %q, want only a refusal that names the leader",
 			h.nodes[0].ForTest().Founder.Abandoned, why)
@@ -265,15 +265,15 @@ func TestRunningInstanceIsNotAbandoned(t *testing.T) {
 	step(protocol.HostInput{Message: stateWithLeader("")}) // c has lost its leader
 	h.nodes[0].ForTest().Founder.Reset()                   // The founder gets a slot, but may never be admitted.
 	step(protocol.HostInput{Message: stateWithLeader("")})
-	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 3}); !strings.Contains(why, lacks) {
+	if why := step(protocol.HostInput{Command: protocol.CommandAbandon, Abandon: 3}); !strings.Contains(why, lacks) {
 		t.Errorf("the refusal during a possible election is %q, want one that names the leader", why)
 	}
 	now = now.Add(protocol.FreshFor)
-	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 2}); why != "" || h.nodes[0].ForTest().Founder.Abandoned != 2 {
+	if why := step(protocol.HostInput{Command: protocol.CommandAbandon, Abandon: 2}); why != "" || h.nodes[0].ForTest().Founder.Abandoned != 2 {
 		t.Errorf("the founder abandoned instance %d, want 2; refusal: %q", h.nodes[0].ForTest().Founder.Abandoned, why)
 	}
 	step(protocol.HostInput{Message: stateWithLeader("d")})
-	if why := step(protocol.HostInput{Order: protocol.OrderAbandon, Abandon: 3, Force: true}); why != "" ||
+	if why := step(protocol.HostInput{Command: protocol.CommandAbandon, Abandon: 3, Force: true}); why != "" ||
 		h.nodes[0].ForTest().Founder.Abandoned != 3 {
 		t.Errorf("the founder abandoned instance %d, want 3; refusal: %q", h.nodes[0].ForTest().Founder.Abandoned, why)
 	}

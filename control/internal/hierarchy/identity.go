@@ -117,7 +117,7 @@ func (h *Host) screen(m *protocol.Message) *protocol.Message {
 	case isFree, m.Running && !keepsRecord && h.now.Since(w.runningAt) >= h.cfg.FoundWait:
 		w.switchTo = m
 		if n := h.leads(0); n != nil {
-			w.members = n.Leader().Roster().Seats
+			w.members = n.Leader().Roster().Entries
 		}
 		h.discardRegisters()
 	}

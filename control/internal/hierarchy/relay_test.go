@@ -224,7 +224,7 @@ func TestSeatRedirectsFallbackToGroup(t *testing.T) {
 	seat.Role, seat.Rosters = member.Follower, []member.HeldRoster{member.NewHeldRoster(roster)}
 	founder.registers[rules.SeatAt(1)] = rules.Register{
 		State: rules.RegisterMember, Instance: 1, Level: 1, Slot: rules.FirstSeat + 1, Incarnation: 7, Rounds: 7, IntervalUS: 100_000,
-		BeatAt: s.now, BeatBallot: rules.NewBallot(1, 1, rules.FirstSeat),
+		HeartbeatAt: s.now, HeartbeatBallot: rules.NewBallot(1, 1, rules.FirstSeat),
 		Committed: rules.Commit{Members: rules.Of(1).Or(rules.Of(rules.FirstSeat))},
 	}
 	for waiting, want := range map[int]string{1: "leader:7746", 2: "root:7746"} {

@@ -73,7 +73,7 @@ func (c *witnessCheck) heardWitness(h *hostState) bool {
 func (c *witnessCheck) startRound(h *hostState) {
 	c.asked, c.answered, c.lease = witnessesOutside(h), false, h.in.Registers[rules.LeaderAt(1)].LeaseUntil
 	c.roundEnds = h.now.Add(h.nodes[0].Config().Interval * 5 / 4)
-	h.out.Knocks = append(h.out.Knocks, c.asked...)
+	h.out.TCPProbes = append(h.out.TCPProbes, c.asked...)
 }
 
 // witnessesOutside returns the addresses of a few hosts in other groups: members of the level above if this host knows
@@ -82,7 +82,7 @@ func (c *witnessCheck) startRound(h *hostState) {
 func witnessesOutside(h *hostState) (addresses []string) {
 	own := h.nodes[0]
 	add := func(rpc string) {
-		inGroup := slices.ContainsFunc(own.Leader().Roster().Seats, func(e rules.Entry) bool { return e.RPC == rpc })
+		inGroup := slices.ContainsFunc(own.Leader().Roster().Entries, func(e rules.Entry) bool { return e.RPC == rpc })
 		if !inGroup && len(addresses) < protocol.Witnesses {
 			addresses = own.Config().AppendPeer(addresses, rpc)
 		}

@@ -35,7 +35,7 @@ func (j *Joiner) FetchRoster(n *member.State, version uint64) {
 // beginning with another one, because the contacts do not hold the group's roster.
 func (j *Joiner) rosterSources(n *member.State) []string {
 	switch {
-	case j.Fetches == 1 && n.IsCrowded() && n.Now.Since(n.Reg.BeatAt) < n.Reg.SilentAfter():
+	case j.Fetches == 1 && n.IsCrowded() && n.Now.Since(n.Reg.HeartbeatAt) < n.Reg.SilentAfter():
 		return nil
 	case !n.Cfg.UsesRelays:
 		return j.KnownDaemons(n)

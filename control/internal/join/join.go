@@ -227,7 +227,7 @@ func (j *Joiner) upwardDaemons(n *member.State) []string {
 // KnownDaemons returns the addresses of all daemons that may know the group: the hints, the contacts, the recorded
 // voters and the nodes in the newest roster.
 func (j *Joiner) KnownDaemons(n *member.State) []string {
-	l, seats := j.upwardDaemons(n), n.NewestRoster().Seats
+	l, seats := j.upwardDaemons(n), n.NewestRoster().Entries
 	listed := map[string]bool{"": true, n.Cfg.Self.RPC: true}
 	for _, rpc := range l {
 		listed[rpc] = true

@@ -139,7 +139,7 @@ func TestAnchorVoterGetsRoster(t *testing.T) {
 	for _, c := range []struct{ answers, decided, want bool }{{true, false, true}, {false, false, false}, {true, true, false}} {
 		n := leaderAfterRemoval()
 		if n.lead.decided = c.decided; c.answers {
-			n.Tally.Heard[removed].EchoAt = n.Now
+			n.Tally.Heard[removed].ReplyAt = n.Now
 		}
 		n.lead.pushRosters(n.State)
 		if sent := slices.ContainsFunc(n.Out.Messages, func(e protocol.Envelope) bool { return e.To == "e:7746" }); sent != c.want {

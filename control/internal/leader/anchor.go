@@ -122,12 +122,12 @@ func (p *proposer) announce(n *member.State) {
 	p.announceAt = 0
 	voters := rules.Voters(n.Cfg.Level, p.view.New)
 	for _, to := range n.Cfg.Contacts[:min(len(n.Cfg.Contacts), rules.Slots)] {
-		if !slices.ContainsFunc(p.roster.Seats, func(s rules.Entry) bool { return voters.Has(s.Slot) && isContact(&s.Peer, to, n.Cfg.Founders) }) {
+		if !slices.ContainsFunc(p.roster.Entries, func(s rules.Entry) bool { return voters.Has(s.Slot) && isContact(&s.Peer, to, n.Cfg.Founders) }) {
 			receivers = append(receivers, to)
 		}
 	}
 	for _, to := range receivers {
-		state := &record.FoundState{Register: n.Reg.Instance, Record: n.Record.InstanceRecord}
+		state := &record.BootstrapState{Register: n.Reg.Instance, Record: n.Record.InstanceRecord}
 		n.SendMessage(to, protocol.Message{Kind: protocol.MessageState, Instance: n.Reg.Instance, State: state})
 		p.announceAt = n.Now.Add(n.Cfg.FoundWait / 4)
 		n.WakeAt(p.announceAt)

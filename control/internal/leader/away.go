@@ -14,7 +14,7 @@ import (
 // this node has recently been without a leader for long.
 func (l *Leader) awaitMissing(n *member.State) {
 	missing := l.proposer.view.New
-	if n.Away.LastSeenAt.Before(n.Reg.BeatAt) { // Another term has come between the outage and this one.
+	if n.Away.LastSeenAt.Before(n.Reg.HeartbeatAt) { // Another term has come between the outage and this one.
 		missing = missing.Minus(n.Reg.Heard)
 	}
 	for s := range missing.All() {

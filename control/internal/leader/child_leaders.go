@@ -63,7 +63,7 @@ func (l *Leader) releaseRetired(n *member.State) {
 // since, because followers send no probes while they have a leader.
 func (l *Leader) mayStillElect(n *member.State, slot uint16) bool {
 	h := &n.Tally.Heard[slot]
-	since := max(h.EchoAt, h.AnswerAt, l.proposer.tenures[slot].at)
+	since := max(h.ReplyAt, h.AnswerAt, l.proposer.tenures[slot].at)
 	if earliest := l.proposer.electedAt.Add(-time.Duration(n.Cfg.Rounds+1) * n.Cfg.Interval); since.Before(earliest) {
 		since = earliest
 	}

@@ -31,7 +31,7 @@ func (l *Leader) detectFailures(n *member.State) rules.Sweep {
 			l.failures.suspects.Set(s)
 		}
 		l.states[s] = member.Condition{
-			Silent: l.failures.suspects.Has(s), Paused: t.Frozen.Has(s), Stale: h.Answered != 0 && h.AgentAgeMS > uint32(staleAfter/time.Millisecond),
+			Silent: l.failures.suspects.Has(s), Paused: t.Frozen.Has(s), Stale: h.Answered != 0 && h.DaemonAgeMS > uint32(staleAfter/time.Millisecond),
 		}.State()
 		if missed < k || !sweep.Judged.Has(s) || unwitnessed {
 			continue
@@ -86,7 +86,7 @@ func (l *Leader) countEarlierProbes(n *member.State, c *election.Candidate) {
 		return
 	}
 	for s := range w.Probed.And(l.proposer.view.New).All() {
-		answered := n.Tally.Heard[s].EchoAt != 0
+		answered := n.Tally.Heard[s].ReplyAt != 0
 		if s == n.Reg.Slot || answered {
 			continue
 		}
@@ -103,7 +103,7 @@ func (l *Leader) countEarlierProbes(n *member.State, c *election.Candidate) {
 	case lacking <= 0:
 		l.failures.missedBefore[w.Leader] = uint8(n.Cfg.Rounds)
 		l.declareFailed(n, w.Leader, "no answer to probes and prepare")
-		l.failures.firstMissedAt = n.Reg.BeatAt.Add(n.Reg.Interval())
+		l.failures.firstMissedAt = n.Reg.HeartbeatAt.Add(n.Reg.Interval())
 	// This daemon woke late and sent too few probes, so the former leader must miss the rest as rounds.
 	case missed > 0 && n.Tally.Heard[w.Leader].AnswerAt <= w.Since:
 		l.failures.missedBefore[w.Leader] = uint8(n.Cfg.Rounds - lacking)
@@ -114,7 +114,7 @@ func (l *Leader) countEarlierProbes(n *member.State, c *election.Candidate) {
 // leases ended before that leader's last heartbeat, so they are exempt from the wait after a leadership transfer
 // (lease rule 5).
 func (l *Leader) failAccused(n *member.State, accused rules.Bitmap) {
-	if !n.Now.Before(n.Reg.BeatAt.Add(n.Reg.Calm())) {
+	if !n.Now.Before(n.Reg.HeartbeatAt.Add(n.Reg.Calm())) {
 		return
 	}
 	l.failures.accused = n.SilentAmong(accused).And(l.proposer.view.New)

@@ -60,7 +60,7 @@ func TestOnlyNewcomersAreWaitedFor(t *testing.T) {
 // successor's probe before the election, one answers afterwards, and one stays silent.
 func TestAnswerClearsAccusation(t *testing.T) {
 	n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
-	n.Role, n.Reg.IntervalUS, n.Reg.Rounds, n.Reg.BeatAt = member.Leader, 100_000, 5, n.Now
+	n.Role, n.Reg.IntervalUS, n.Reg.Rounds, n.Reg.HeartbeatAt = member.Leader, 100_000, 5, n.Now
 	n.Now = n.Now.Add(time.Millisecond)
 	n.leadWith(proposer{
 		roster: fixture.Roster("a", "b", "c", "d"), electedAt: n.Now, decided: true, view: rules.Proposal{Seq: 5, New: rules.Of(0, 1, 2, 3)},
@@ -69,7 +69,7 @@ func TestAnswerClearsAccusation(t *testing.T) {
 	if n.lead.failAccused(n.State, rules.Of(1, 2, 3)); n.lead.failures.failed != rules.Of(2, 3) {
 		t.Fatalf("at the election, the failed members are %v, want slots 2 and 3", n.lead.failures.failed)
 	}
-	n.Tally.Heard[2].EchoAt = n.Now
+	n.Tally.Heard[2].ReplyAt = n.Now
 	if n.lead.detectFailures(n.State); n.lead.failures.failed != rules.Of(3) {
 		t.Errorf("after the reply, the failed members are %v, want only slot 3", n.lead.failures.failed)
 	}
@@ -81,7 +81,7 @@ func leaderRegisterAndTally(members uint16) (*rules.Register, *rules.Tally) {
 	ballot := rules.NewBallot(1, 1, 0)
 	r := &rules.Register{
 		State: rules.RegisterMember, Incarnation: 100, Cluster: 5, Instance: 1, Rosters: [rules.HeldRosters]uint64{3},
-		Promised: ballot, AgentAt: 1e9,
+		Promised: ballot, DaemonAt: 1e9,
 	}
 	t := &rules.Tally{}
 	var all rules.Bitmap
@@ -89,9 +89,9 @@ func leaderRegisterAndTally(members uint16) (*rules.Register, *rules.Tally) {
 		all.Set(s)
 		t.Members[s].Expected = 100 + uint64(s)
 	}
-	rules.Apply(&rules.Command{
-		Kind: rules.CommandBeat, Ballot: ballot, Seq: 5, New: all, Old: all, WindowNS: uint64(shortInterval),
-		Beats: rules.Beats{
+	rules.Apply(&rules.Operation{
+		Kind: rules.OperationHeartbeat, Ballot: ballot, Seq: 5, New: all, Old: all, WindowNS: uint64(shortInterval),
+		Heartbeats: rules.Heartbeats{
 			Committed: 5, Roster: 3, GraceNS: uint64(time.Second), IntervalUS: uint32(shortInterval / time.Microsecond), LeaseUS: 35_000,
 			Rounds: 5, StaleMS: 3000, Patience: 2,
 		},
@@ -100,12 +100,14 @@ func leaderRegisterAndTally(members uint16) (*rules.Register, *rules.Tally) {
 }
 
 // deliverReplies delivers the replies of the given slots to a heartbeat, after a delay.
-func deliverReplies(t *rules.Tally, beat *rules.Frame, after time.Duration, slots ...uint16) {
+func deliverReplies(t *rules.Tally, heartbeat *rules.Frame, after time.Duration, slots ...uint16) {
 	for _, s := range slots {
-		f := *beat
-		f.Kind, f.From, f.To, f.Ask = rules.KindEcho, s, 0, rules.Ask{}
-		f.Reply = rules.Reply{Incarnation: 100 + uint64(s), Promised: beat.Ballot, Accepted: rules.Proposal{Ballot: beat.Ballot, Seq: beat.Ask.Seq}}
-		t.Receive(beat.Sent.Add(after), &f)
+		f := *heartbeat
+		f.Kind, f.From, f.To, f.Ask = rules.KindReply, s, 0, rules.Ask{}
+		f.Reply = rules.Reply{
+			Incarnation: 100 + uint64(s), Promised: heartbeat.Ballot, Accepted: rules.Proposal{Ballot: heartbeat.Ballot, Seq: heartbeat.Ask.Seq},
+		}
+		t.Receive(heartbeat.Sent.Add(after), &f)
 	}
 }
 
@@ -134,7 +136,7 @@ func TestLateReplyClearsFailure(t *testing.T) {
 			roster: roster, electedAt: 1,
 		})
 		now := rules.Time(1e9)
-		var beats []rules.Frame
+		var heartbeats []rules.Frame
 		detect := func() {
 			n.Now = now
 			if n.lead.detectFailures(n.State).Lost {
@@ -142,11 +144,11 @@ func TestLateReplyClearsFailure(t *testing.T) {
 			}
 		}
 		for round := range 7 { // Slot 1 answers only the first round, and slot 2 all but the last three.
-			f, _, _, sent := a.Beat(now, r, nil)
+			f, _, _, sent := a.Heartbeat(now, r, nil)
 			if !sent {
 				t.Fatal("the tally sent no heartbeat")
 			}
-			beats = append(beats, f)
+			heartbeats = append(heartbeats, f)
 			deliverReplies(a, &f, shortInterval/2, 3)
 			if round == 0 {
 				deliverReplies(a, &f, shortInterval/2, 1)
@@ -167,7 +169,7 @@ func TestLateReplyClearsFailure(t *testing.T) {
 			t.Errorf("%s: wrong evidence %+v", c.what, e)
 		}
 		if c.round > 0 {
-			deliverReplies(a, &beats[c.round-1], now.Since(beats[c.round-1].Sent)-shortInterval/2, 1)
+			deliverReplies(a, &heartbeats[c.round-1], now.Since(heartbeats[c.round-1].Sent)-shortInterval/2, 1)
 		}
 		now = now.Add(-shortInterval / 2) // The seventh round has not ended.
 		detect()

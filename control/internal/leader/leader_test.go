@@ -31,7 +31,7 @@ func TestLeaderYieldsToPreferredMember(t *testing.T) {
 	after := func(n *testNode, d time.Duration) bool {
 		n.Now = n.Now.Add(d)
 		for s := range n.Tally.Heard {
-			n.Tally.Heard[s].EchoAt = n.Now
+			n.Tally.Heard[s].ReplyAt = n.Now
 		}
 		return n.lead.shouldYield(n.State)
 	}
@@ -115,7 +115,7 @@ func TestNewLeaderDelaysItsLeaving(t *testing.T) {
 	n.lead.Reset(term, &n.departures, new(placement.LocalRequests))
 	n.Leaving = true
 	for _, want := range []Ending{{}, {Next: StepDown}} {
-		n.Tally.Heard[1].EchoAt = n.Now
+		n.Tally.Heard[1].ReplyAt = n.Now
 		if e := n.lead.considerTransfer(n.State); e.Next != want.Next {
 			t.Errorf("%v after the election, the leader's decision is %+v", n.Now.Since(term.ElectedAt), e)
 		}
@@ -137,11 +137,11 @@ func TestLeavingLeaderOutlastsSilentSuccessor(t *testing.T) {
 // can then refuse the removal if such a daemon has returned in the meantime (G5).
 func TestRemovalNamesStaleMembers(t *testing.T) {
 	n := leaderAfterRemoval()
-	n.Cfg.RemoveStale, n.Cfg.AgentGrace = true, time.Second
-	n.Tally.Withheld, n.Tally.Members[3].AgentAgeMS = rules.Of(3), 2000
+	n.Cfg.RemoveStale, n.Cfg.DaemonGrace = true, time.Second
+	n.Tally.Withheld, n.Tally.Members[3].DaemonAgeMS = rules.Of(3), 2000
 	for range 3 {
 		for s := range uint16(4) {
-			n.Tally.Heard[s].Answered, n.Tally.Heard[s].EchoAt = 1, n.Now
+			n.Tally.Heard[s].Answered, n.Tally.Heard[s].ReplyAt = 1, n.Now
 		}
 		n.lead.withhold(n.State)
 		n.lead.ProposeRemovals(n.State)

@@ -48,6 +48,6 @@ func (ad *admitter) challenge(n *member.State, entry *rules.Entry, p *rules.Peer
 // provesReboot reports whether a join request proves that the member's host has rebooted.
 func (ad *admitter) provesReboot(entry *rules.Entry, m *protocol.Message) bool {
 	q := ad.inquiries[entry.Slot]
-	echoes := m.Inquiry != (protocol.Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == entry.Incarnation
-	return echoes && rules.OtherBoot(entry.Incarnation, m.From.Incarnation)
+	replies := m.Inquiry != (protocol.Inquiry{}) && m.Inquiry == q.Inquiry && q.incarnation == entry.Incarnation
+	return replies && rules.OtherBoot(entry.Incarnation, m.From.Incarnation)
 }

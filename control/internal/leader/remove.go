@@ -66,7 +66,7 @@ func (l *Leader) ProposeRemovals(n *member.State) {
 		e.Evidence = append(e.Evidence, l.evidence(n, s, why))
 	}
 	e.Why = reasonsOf(e.Evidence)
-	stale := withheld.And(l.daemonsSilentFor(n, n.Cfg.AgentGrace)) // The rest of withheld is removed in any case.
+	stale := withheld.And(l.daemonsSilentFor(n, n.Cfg.DaemonGrace)) // The rest of withheld is removed in any case.
 	if l.proposer.propose(n, remaining, l.proposer.roster, e); !l.proposer.decided {
 		l.proposer.removedAsSilent = out.Minus(l.failures.rebooted).Minus(l.failures.leaving).Minus(withheld)
 		l.proposer.removedAsStale = out.And(stale)
@@ -103,7 +103,7 @@ func (p *proposer) answering(n *member.State, b rules.Bitmap) rules.Bitmap {
 func (l *Leader) evidence(n *member.State, slot uint16, why string) protocol.Evidence {
 	t, h := n.Tally, &n.Tally.Heard[slot]
 	e := protocol.Evidence{
-		Name: n.NameOf(slot), Slot: slot, LastEcho: h.EchoAt, Missed: l.missed(n, slot), Left: l.failures.leaving.Has(slot), Why: why,
+		Name: n.NameOf(slot), Slot: slot, LastReply: h.ReplyAt, Missed: l.missed(n, slot), Left: l.failures.leaving.Has(slot), Why: why,
 		Round: t.Round, Answered: h.Round, Relayed: t.Relayed.Has(slot),
 	}
 	if entry := l.proposer.roster.At(slot); entry != nil && min(len(entry.Rails), len(n.Cfg.Self.Rails)) > 1 {
@@ -118,5 +118,5 @@ func (l *Leader) evidence(n *member.State, slot uint16, why string) protocol.Evi
 // memberLeaseEnded reports whether a member's lease has certainly ended. The lease of an accused member had ended when
 // the previous leader accused it, and it cannot have been extended unless the member has answered since.
 func (l *Leader) memberLeaseEnded(n *member.State, slot uint16) bool {
-	return l.failures.accused.Has(slot) && !l.proposer.hasHeardFrom(n, slot) || l.proposer.hasLeaseEnded(n, n.Tally.Heard[slot].EchoAt)
+	return l.failures.accused.Has(slot) && !l.proposer.hasHeardFrom(n, slot) || l.proposer.hasLeaseEnded(n, n.Tally.Heard[slot].ReplyAt)
 }

@@ -29,7 +29,7 @@ const (
 )
 
 // Step evaluates the rounds so far, and decides what the next heartbeats contain. The tally runs the rounds themselves
-// (rules.Tally.Beat).
+// (rules.Tally.Heartbeat).
 func (l *Leader) Step(n *member.State) Ending {
 	p, t := &l.proposer, n.Tally
 	switch {
@@ -115,7 +115,7 @@ func (l *Leader) countVotes(n *member.State) Ending {
 // proposeChanges proposes the next view if there is a reason for one. Removals come first.
 func (l *Leader) proposeChanges(n *member.State) {
 	p, t := &l.proposer, n.Tally
-	if t.Beating == 0 {
+	if t.Heartbeating == 0 {
 		p.heartbeatChanged, p.sendNow = true, true
 	}
 	p.heartbeatChanged = p.heartbeatChanged || p.signingKey(n) != t.Key || p.daemonTimeout(n) != t.Patience ||

@@ -49,7 +49,7 @@ func (k *RecordKeeper) HasDecidingVote(known record.InstanceRecord) bool {
 		return false
 	}
 	known.Closed = false
-	return !slices.ContainsFunc(record.PossiblyRunning(&known, 0), func(v record.FoundVote) bool {
+	return !slices.ContainsFunc(record.PossiblyRunning(&known, 0), func(v record.BootstrapVote) bool {
 		return !record.IsQuorum(&v, func(name string) bool { return name == c.Self.Name })
 	})
 }

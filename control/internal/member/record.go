@@ -25,16 +25,16 @@ func (k *RecordKeeper) VoteFor(l record.Lifetime, proposer string, r *rules.Rost
 	if len(k.Votes) >= record.MaxVotes {
 		return
 	}
-	v := record.FoundVote{Instance: l.Instance, Generation: l.Generation, Proposer: proposer}
-	for i := range r.Seats {
-		v.Voters = append(v.Voters, record.Voter{Name: r.Seats[i].Name, RPC: r.Seats[i].RPC})
+	v := record.BootstrapVote{Instance: l.Instance, Generation: l.Generation, Proposer: proposer}
+	for i := range r.Entries {
+		v.Voters = append(v.Voters, record.Voter{Name: r.Entries[i].Name, RPC: r.Entries[i].RPC})
 	}
 	k.Votes = append(k.Votes[:len(k.Votes):len(k.Votes)], v)
 	record.NoteAttempt(&k.InstanceRecord, l)
 	k.Write()
 	k.node.Out.RecordFirst = true
 	if !k.node.Cfg.IsFounder() && k.node.Reg.State == rules.RegisterVacant {
-		k.node.Command(rules.Command{Kind: rules.CommandHold, Rosters: [rules.HeldRosters]uint64{r.Version()}})
+		k.node.Operate(rules.Operation{Kind: rules.OperationHold, Rosters: [rules.HeldRosters]uint64{r.Version()}})
 	}
 }
 
@@ -46,8 +46,8 @@ func (k *RecordKeeper) HasForgottenVote() bool {
 }
 
 // DropVotes removes the votes that the function selects, and reports whether there were any.
-func (k *RecordKeeper) DropVotes(drop func(*record.FoundVote) bool) bool {
-	kept := slices.DeleteFunc(slices.Clone(k.Votes), func(v record.FoundVote) bool { return drop(&v) })
+func (k *RecordKeeper) DropVotes(drop func(*record.BootstrapVote) bool) bool {
+	kept := slices.DeleteFunc(slices.Clone(k.Votes), func(v record.BootstrapVote) bool { return drop(&v) })
 	if len(kept) == len(k.Votes) {
 		return false
 	}
@@ -204,8 +204,8 @@ func (k *RecordKeeper) Begin(l record.Lifetime, epoch uint64, r *rules.Roster, f
 		Tried: k.Tried, TriedGeneration: l.Generation, Virtual: k.Virtual,
 		Founders: founders, Owner: record.Owner{Node: k.Owner.Node},
 	}
-	for i := range r.Seats {
-		k.Voters = append(k.Voters, record.Voter{Name: r.Seats[i].Name, RPC: r.Seats[i].RPC})
+	for i := range r.Entries {
+		k.Voters = append(k.Voters, record.Voter{Name: r.Entries[i].Name, RPC: r.Entries[i].RPC})
 	}
 	k.Write()
 	k.node.Out.RecordFirst = true

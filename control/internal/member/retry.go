@@ -18,7 +18,7 @@ func (n *State) IsCrowded() bool {
 	case n.Cfg.UsesRelays:
 		return true
 	case len(n.Cfg.Inventory) <= 1 && len(n.Rosters) > 0:
-		return len(n.Rosters[0].Seats) > crowdAbove
+		return len(n.Rosters[0].Entries) > crowdAbove
 	}
 	return max(n.Cfg.NodeCount(), len(n.Cfg.Allowed)) > crowdAbove
 }

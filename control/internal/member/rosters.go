@@ -79,13 +79,13 @@ func (n *State) HoldRoster(r *rules.Roster) {
 	keep(true) // The rosters of the current views have priority, however old they are.
 	keep(false)
 	n.Rosters = kept
-	c := rules.Command{Kind: rules.CommandHold}
+	c := rules.Operation{Kind: rules.OperationHold}
 	n.Out.Rosters = nil
 	for i, o := range kept {
 		c.Rosters[i] = o.Hash
 		n.Out.Rosters = append(n.Out.Rosters, o.Roster)
 	}
-	n.Command(c)
+	n.Operate(c)
 }
 
 // peerIn returns the node in a slot according to the newest roster that assigns the slot, or the zero Peer.

@@ -38,8 +38,8 @@ type Settings struct {
 
 // NewSettings fills in the defaults of c and derives the remaining settings from it.
 func NewSettings(c protocol.Config) Settings {
-	if c.Contents == nil {
-		c.Contents = new(groupstate.Codec)
+	if c.GroupStateCodec == nil {
+		c.GroupStateCodec = new(groupstate.Codec)
 	}
 	s := Settings{Config: c, ConfiguredInterval: c.Interval, Preferences: NewPreferences(c.Prefer, c.Avoid, nil, nil), AllFounders: c.Founders}
 	s.Record, s.KeepsRecord = Recall(&c)
@@ -96,8 +96,8 @@ func (s *Settings) FirstVoterSlot() uint16 {
 // VoterNamed returns the roster entry of the named voter, or nil. It skips the slot that the same host may have as
 // the leader of a child group.
 func (s *Settings) VoterNamed(r *rules.Roster, name string) *rules.Entry {
-	for i := range r.Seats {
-		if entry := &r.Seats[i]; entry.Name == name && rules.PlaceOf(s.Level, entry.Slot).Votes() {
+	for i := range r.Entries {
+		if entry := &r.Entries[i]; entry.Name == name && rules.PlaceOf(s.Level, entry.Slot).Votes() {
 			return entry
 		}
 	}

@@ -102,7 +102,7 @@ func (n *State) Rank() (r int) {
 // SilentAmong returns those of the accused members that have not answered this candidate since the last heartbeat.
 func (n *State) SilentAmong(accused rules.Bitmap) (b rules.Bitmap) {
 	for s := range accused.All() {
-		if h := &n.Tally.Heard[s]; h.EchoAt == 0 && h.AnswerAt <= n.Reg.BeatAt {
+		if h := &n.Tally.Heard[s]; h.ReplyAt == 0 && h.AnswerAt <= n.Reg.HeartbeatAt {
 			b.Set(s)
 		}
 	}

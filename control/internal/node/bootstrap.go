@@ -39,7 +39,7 @@ func (a bootstrapAdapter) ProbeVoters() {
 		return
 	}
 	if n.Tally.WindowNS == 0 { // The tally would reject the answers.
-		n.Command(rules.Command{Kind: rules.CommandAsk, WindowNS: uint64(n.Cfg.LeaseLength())})
+		n.Operate(rules.Operation{Kind: rules.OperationAsk, WindowNS: uint64(n.Cfg.LeaseLength())})
 	}
 	probe := rules.Frame{Kind: rules.KindProbe, To: rules.ToAll, Ballot: n.Reg.Promised, Round: uint64(n.Now)}
 	n.SendFrame(rules.Voters(n.Cfg.Level, slotsIn(n.NewestRoster())), probe)
@@ -52,8 +52,8 @@ func (a bootstrapAdapter) MissesProbes(p *rules.Peer, slot uint16, since rules.T
 
 // slotsIn returns the slots that a roster assigns.
 func slotsIn(r *rules.Roster) (slots rules.Bitmap) {
-	for i := range r.Seats {
-		slots.Set(r.Seats[i].Slot)
+	for i := range r.Entries {
+		slots.Set(r.Entries[i].Slot)
 	}
 	return slots
 }
@@ -61,8 +61,8 @@ func slotsIn(r *rules.Roster) (slots rules.Bitmap) {
 // tryBootstrap queries the founders, and starts the cluster when the rules allow it.
 func (n *Node) tryBootstrap() {
 	if n.Founder.ShouldForgetVotes(n.ForBootstrap()) {
-		n.Record.DropVotes(func(*record.FoundVote) bool { return true })
-		n.Command(rules.Command{Kind: rules.CommandVacate})
+		n.Record.DropVotes(func(*record.BootstrapVote) bool { return true })
+		n.Operate(rules.Operation{Kind: rules.OperationVacate})
 	}
 	if n.Founder.Poll(n.ForBootstrap()) {
 		n.startLifetime()
@@ -72,7 +72,7 @@ func (n *Node) tryBootstrap() {
 // HandleBootstrapState processes the state that a founder or voter reports, or that a leader announces.
 func (n *Node) HandleBootstrapState(m *protocol.Message) {
 	f := &n.Founder
-	n.Record.DropVotes(func(v *record.FoundVote) bool { return v.Proposer == m.From.Name && record.Withdrew(m.State, v) })
+	n.Record.DropVotes(func(v *record.BootstrapVote) bool { return v.Proposer == m.From.Name && record.Withdrew(m.State, v) })
 	if !m.State.Lost && m.Answer == nil {
 		f.NoteAnnouncement(n.ForBootstrap(), m)
 		// A leader that waits for the founders to record its view queries no node, so it must be told of a restart.
@@ -184,9 +184,9 @@ func (n *Node) YieldRegisters(evidence *record.InstanceRecord) bool {
 // refuses to promise the proposed generation, so the node has neither sent nor counted its vote. If the vote stayed,
 // the node would confirm no roster and no anchor, and the voters for its own proposal could not rejoin.
 func (n *Node) dropUnsentVotes() {
-	if r := &n.Reg; len(n.Record.Votes) > 0 && r.BeatAt != 0 && n.Now.Since(r.BeatAt) < r.Calm() {
+	if r := &n.Reg; len(n.Record.Votes) > 0 && r.HeartbeatAt != 0 && n.Now.Since(r.HeartbeatAt) < r.Calm() {
 		n.Founder.Proposed = record.Lifetime{}
-		n.Record.DropVotes(func(v *record.FoundVote) bool {
+		n.Record.DropVotes(func(v *record.BootstrapVote) bool {
 			return v.Instance == n.Reg.Instance && v.Generation > n.Reg.Promised.Generation()
 		})
 	}
@@ -228,7 +228,7 @@ func (n *Node) startLifetime() {
 // members, but they name the groups' generations. Without them, a generation that was replaced could return (G4).
 func (n *Node) withChildGroups(r *rules.Roster, l record.Lifetime) *rules.Roster {
 	if last := n.AcceptedRoster(); last != nil && n.Reg.Instance == l.Instance {
-		for _, e := range last.Seats {
+		for _, e := range last.Entries {
 			if e.Slot < n.Cfg.FirstVoterSlot() {
 				r = r.With(e)
 			}
@@ -247,7 +247,7 @@ func (n *Node) leadFirstView(generation uint16, seq uint64, members, newcomers r
 	n.Founder.Reset()
 	n.Since = n.Now
 	n.ResetLeader(leader.Term{Ballot: b, ElectedAt: n.Now, View: rules.Proposal{Ballot: b, Seq: seq, New: members, Old: members}, Roster: r})
-	n.Emit(protocol.Event{Kind: protocol.EventFounded, Ballot: b, To: seq, Leader: n.Cfg.Self.Name, Joined: n.NamesOf(members), Why: why})
+	n.Emit(protocol.Event{Kind: protocol.EventBootstrapped, Ballot: b, To: seq, Leader: n.Cfg.Self.Name, Joined: n.NamesOf(members), Why: why})
 	n.Leader.Begin(n.State, newcomers, why)
 }
 

@@ -30,7 +30,7 @@ func stepUntilProposed(t *testing.T, n *Node, other rules.Peer, step func(now ru
 		if now > rules.Time(2*time.Hour) {
 			t.Fatal("the founder made no proposal within an hour")
 		}
-		step(now, &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: other, State: &record.FoundState{QuietMS: 60_000}})
+		step(now, &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: other, State: &record.BootstrapState{QuietMS: 60_000}})
 	}
 	return now
 }
@@ -71,7 +71,7 @@ func TestProposerWaitsForLateVotes(t *testing.T) {
 			}
 		}
 		ready := func(p rules.Peer) *protocol.Message {
-			return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: p, State: &record.FoundState{QuietMS: 60_000}}
+			return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: p, State: &record.BootstrapState{QuietMS: 60_000}}
 		}
 		b, c := fixture.Peer("b", 6), fixture.Peer("c", 7)
 		now := stepUntilProposed(t, n, b, step)
@@ -106,8 +106,8 @@ func TestVoteIsRepeated(t *testing.T) {
 	reg, now := &rules.Register{Incarnation: 6}, rules.Time(time.Hour)
 	votes := func(from rules.Peer, instance uint32, known record.InstanceRecord) (votes int) {
 		m := &protocol.Message{
-			Kind: protocol.MessagePropose, Cluster: "story", Instance: instance, From: from, State: &record.FoundState{Record: known},
-			Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: from}, {Slot: 1, Peer: fixture.Peer("b", 6)}}},
+			Kind: protocol.MessagePropose, Cluster: "story", Instance: instance, From: from, State: &record.BootstrapState{Record: known},
+			Roster: &rules.Roster{Entries: []rules.Entry{{Slot: 0, Peer: from}, {Slot: 1, Peer: fixture.Peer("b", 6)}}},
 		}
 		out := n.Step(now, protocol.Input{Register: reg, Tally: new(rules.Tally), Message: m})
 		for i := range out.Messages {
@@ -151,7 +151,7 @@ func TestFounderRemembersReportedVoters(t *testing.T) {
 			}
 		}
 		if heard {
-			step(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", Instance: 1, From: fixture.Peer("x", 7), State: &record.FoundState{
+			step(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", Instance: 1, From: fixture.Peer("x", 7), State: &record.BootstrapState{
 				Register: 1, Record: record.InstanceRecord{Instance: 1, Epoch: 9, Voters: []record.Voter{{Name: "x", RPC: "x:7746"}}},
 			}})
 			if kept == nil || kept.Epoch != 9 || len(kept.Voters) != 1 || kept.Voters[0].Name != "x" {
@@ -160,7 +160,7 @@ func TestFounderRemembersReportedVoters(t *testing.T) {
 		}
 		for end := now.Add(time.Minute); now.Before(end); now = now.Add(bootstrap.PollInterval(n.ForBootstrap())) {
 			step(&protocol.Message{
-				Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("m", 6), State: &record.FoundState{QuietMS: 60_000},
+				Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("m", 6), State: &record.BootstrapState{QuietMS: 60_000},
 			})
 		}
 		if proposed := n.Founder.Proposed != (record.Lifetime{}) || n.Role == member.Leader; proposed == heard {
@@ -173,7 +173,7 @@ func TestFounderRemembersReportedVoters(t *testing.T) {
 // member, has learned of voters that it did not ask, or finds that its own host holds a register.
 func TestNewInformationInvalidatesVotes(t *testing.T) {
 	last := record.InstanceRecord{Instance: 1, Epoch: 4, Voters: []record.Voter{{Name: "b", RPC: "b:7746"}}, Tried: 1}
-	newer := &record.FoundState{
+	newer := &record.BootstrapState{
 		Record:  record.InstanceRecord{Instance: 1, Epoch: 9, Voters: []record.Voter{{Name: "x", RPC: "x:7746"}}},
 		QuietMS: 60_000,
 	}
@@ -181,7 +181,7 @@ func TestNewInformationInvalidatesVotes(t *testing.T) {
 		"nothing": func(*Node) *protocol.Message { return nil },
 		"a member": func(*Node) *protocol.Message {
 			return &protocol.Message{
-				Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("x", 7), State: &record.FoundState{Register: 1},
+				Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("x", 7), State: &record.BootstrapState{Register: 1},
 			}
 		},
 		"other voters": func(*Node) *protocol.Message {
@@ -222,7 +222,7 @@ func TestFirstViewNamesIncarnationThatVoted(t *testing.T) {
 		t.Fatal("the instance begins with the vote of an incarnation that was not proposed")
 	}
 	now = now.Add(bootstrap.PollInterval(n.ForBootstrap()))
-	step(now, &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: rebooted, State: &record.FoundState{QuietMS: 60_000}})
+	step(now, &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: rebooted, State: &record.BootstrapState{QuietMS: 60_000}})
 	step(now, &protocol.Message{Kind: protocol.MessageVote, Cluster: "story", Instance: 2, From: rebooted})
 	if n.Role != member.Leader || n.Rosters[0].Held(&rebooted) == nil {
 		t.Error("the next instance does not begin with the new incarnation")
@@ -247,8 +247,8 @@ func TestVotingWithdrawsOwnProposal(t *testing.T) {
 	now := stepUntilProposed(t, n, b, step)
 	own := n.Record.InstanceRecord
 	step(now, &protocol.Message{
-		Kind: protocol.MessagePropose, Cluster: "story", Instance: 2, From: b, State: &record.FoundState{Record: own},
-		Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: fixture.Peer("a", 5)}, {Slot: 1, Peer: b}}},
+		Kind: protocol.MessagePropose, Cluster: "story", Instance: 2, From: b, State: &record.BootstrapState{Record: own},
+		Roster: &rules.Roster{Entries: []rules.Entry{{Slot: 0, Peer: fixture.Peer("a", 5)}, {Slot: 1, Peer: b}}},
 	})
 	if len(votes) != 1 || votes[0] != 2 {
 		t.Fatalf("the founder voted for instances %v, want 2", votes)
@@ -273,8 +273,8 @@ func TestVoterDelaysOwnProposal(t *testing.T) {
 	step(nil)
 	now = now.Add(3 * time.Second)
 	step(&protocol.Message{
-		Kind: protocol.MessagePropose, Cluster: "story", Instance: 1, From: fixture.Peer("a", 5), State: &record.FoundState{},
-		Roster: &rules.Roster{Seats: []rules.Entry{{Slot: 0, Peer: fixture.Peer("a", 5)}, {Slot: 1, Peer: fixture.Peer("b", 6)}}},
+		Kind: protocol.MessagePropose, Cluster: "story", Instance: 1, From: fixture.Peer("a", 5), State: &record.BootstrapState{},
+		Roster: &rules.Roster{Entries: []rules.Entry{{Slot: 0, Peer: fixture.Peer("a", 5)}, {Slot: 1, Peer: fixture.Peer("b", 6)}}},
 	})
 	voted := now
 	for n.Founder.Proposed == (record.Lifetime{}) && now.Since(voted) < time.Minute {
@@ -282,7 +282,7 @@ func TestVoterDelaysOwnProposal(t *testing.T) {
 		for _, from := range []rules.Peer{fixture.Peer("a", 5), fixture.Peer("c", 7)} {
 			step(&protocol.Message{
 				Kind: protocol.MessageState, Cluster: "story", From: from,
-				State: &record.FoundState{QuietMS: 60_000, Record: n.Record.InstanceRecord},
+				State: &record.BootstrapState{QuietMS: 60_000, Record: n.Record.InstanceRecord},
 			})
 		}
 	}
@@ -298,13 +298,13 @@ func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 	closed := record.InstanceRecord{Instance: 3, Epoch: 7, Voters: voters, Closed: true, ClosedAt: 8, Tried: 3}
 	open := closed
 	open.Closed, open.ClosedAt = false, 0
-	state := func(name string, s record.FoundState) *protocol.Message {
+	state := func(name string, s record.BootstrapState) *protocol.Message {
 		return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer(name, 6), State: &s}
 	}
 	join := func(instance uint32) *protocol.Message {
 		return &protocol.Message{Kind: protocol.MessageJoin, Cluster: "story", Instance: instance, From: fixture.Peer("m", 8)}
 	}
-	b, c, noIncarnation := state("b", record.FoundState{}), state("c", record.FoundState{}), state("b", record.FoundState{})
+	b, c, noIncarnation := state("b", record.BootstrapState{}), state("c", record.BootstrapState{}), state("b", record.BootstrapState{})
 	noIncarnation.From.Incarnation = 0
 	for _, test := range []struct {
 		what   string
@@ -317,19 +317,19 @@ func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 		{"a founder has no incarnation yet", record.InstanceRecord{}, []*protocol.Message{noIncarnation, c, join(0)}, 0},
 		{"another node has not asked to join", record.InstanceRecord{}, []*protocol.Message{b, c}, 0},
 		{"another node holds a register", record.InstanceRecord{}, []*protocol.Message{b, c, join(2)}, 0},
-		{"a founder holds a register", record.InstanceRecord{}, []*protocol.Message{state("b", record.FoundState{Register: 2}), c, join(0)}, 0},
-		{"a founder knows of an instance", record.InstanceRecord{}, []*protocol.Message{state("b", record.FoundState{Record: open}), c, join(0)}, 0},
+		{"a founder holds a register", record.InstanceRecord{}, []*protocol.Message{state("b", record.BootstrapState{Register: 2}), c, join(0)}, 0},
+		{"a founder knows of an instance", record.InstanceRecord{}, []*protocol.Message{state("b", record.BootstrapState{Record: open}), c, join(0)}, 0},
 		{"all answer, and the other founders lost their records of a closed instance", closed, []*protocol.Message{b, c}, 4},
 		{"a majority of a closed instance's voters may hold registers", closed,
-			[]*protocol.Message{state("b", record.FoundState{Register: 3}), c}, 0},
+			[]*protocol.Message{state("b", record.BootstrapState{Register: 3}), c}, 0},
 		{"all answer, and the last instance may be running", open, []*protocol.Message{b, c, join(0)}, 0},
-		{"the other voters continued after the shutdown", closed, []*protocol.Message{state("b", record.FoundState{
+		{"the other voters continued after the shutdown", closed, []*protocol.Message{state("b", record.BootstrapState{
 			Record: record.InstanceRecord{Instance: 3, Epoch: 8, Voters: []record.Voter{voters[1], {Name: "c", RPC: "c:7746"}}},
 		}), c, join(0)}, 0},
-		{"a founder recorded the same voters at a later epoch", closed, []*protocol.Message{state("b", record.FoundState{
+		{"a founder recorded the same voters at a later epoch", closed, []*protocol.Message{state("b", record.BootstrapState{
 			Record: record.InstanceRecord{Instance: 3, Epoch: 8, Voters: voters},
 		}), c, join(0)}, 4},
-		{"the cluster returned to the same voters after the shutdown", closed, []*protocol.Message{state("b", record.FoundState{
+		{"the cluster returned to the same voters after the shutdown", closed, []*protocol.Message{state("b", record.BootstrapState{
 			Record: record.InstanceRecord{Instance: 3, Epoch: 9, Voters: voters},
 		}), c, join(0)}, 0},
 	} {
@@ -393,7 +393,7 @@ func TestVoterSkipsWaitIfAllFoundersTakePart(t *testing.T) {
 		now = now.Add(n.Cfg.LeaseLength() * 5 / 4)
 		out := step(&protocol.Message{
 			Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: fixture.Peer("a", 5),
-			Roster: fixture.Roster(test.with...), State: &record.FoundState{Record: test.record},
+			Roster: fixture.Roster(test.with...), State: &record.BootstrapState{Record: test.record},
 		})
 		if votes := slices.ContainsFunc(out.Messages, func(l protocol.Envelope) bool {
 			return l.Message.Kind == protocol.MessageVote
@@ -417,7 +417,7 @@ func TestRebootedVoterWaitsForOldLease(t *testing.T) {
 	}
 	proposal := &protocol.Message{
 		Kind: protocol.MessagePropose, Cluster: "story", Instance: 4, From: fixture.Peer("a", 5),
-		Roster: fixture.Roster("a", "b", "c"), State: &record.FoundState{Record: record.InstanceRecord{Instance: 3}},
+		Roster: fixture.Roster("a", "b", "c"), State: &record.BootstrapState{Record: record.InstanceRecord{Instance: 3}},
 	}
 	if voted(began, nil) || voted(began.Add(n.Cfg.LeaseLength()), proposal) {
 		t.Error("the node voted while the old lease may still run")
@@ -438,7 +438,7 @@ func TestProposalIsRepeatedEverySecond(t *testing.T) {
 	for since := time.Duration(0); since < 10*time.Second; since += 100 * time.Millisecond {
 		out := n.Step(now.Add(since), protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Message: &protocol.Message{
 			Kind: protocol.MessageState, Cluster: "story", From: fixture.Peer("b", 6),
-			State: &record.FoundState{QuietMS: uint64(since / time.Millisecond)},
+			State: &record.BootstrapState{QuietMS: uint64(since / time.Millisecond)},
 		}})
 		for i := range out.Messages {
 			if m := &out.Messages[i].Message; m.Kind == protocol.MessagePropose && m.Instance == 1 {
@@ -457,7 +457,7 @@ func TestProposalIsRepeatedEverySecond(t *testing.T) {
 func TestFoundersThatLeftDoNotCount(t *testing.T) {
 	voted := record.InstanceRecord{
 		Tried: 1,
-		Votes: []record.FoundVote{{
+		Votes: []record.BootstrapVote{{
 			Instance: 1, Proposer: "d",
 			Voters: []record.Voter{{Name: "d", RPC: "d:7746"}, {Name: "b", RPC: "b:7746"}, {Name: "c", RPC: "c:7746"}},
 		}},
@@ -484,7 +484,7 @@ func TestFoundersThatLeftDoNotCount(t *testing.T) {
 		reg, now, proposes := &rules.Register{Incarnation: 5}, rules.Time(time.Hour), false
 		for end := now.Add(time.Minute); now.Before(end) && !proposes; now = now.Add(bootstrap.PollInterval(n.ForBootstrap())) {
 			for i, name := range []string{"b", "c"} {
-				s := &record.FoundState{QuietMS: 60_000, Record: c.record}
+				s := &record.BootstrapState{QuietMS: 60_000, Record: c.record}
 				for _, l := range c.left {
 					s.Left = s.Left || l == name
 				}
@@ -507,15 +507,15 @@ func TestFoundersThatLeftDoNotCount(t *testing.T) {
 // request.
 func TestStateReportsThatNodeLeft(t *testing.T) {
 	n := newFounder(protocol.Config{Self: fixture.Peer("a", 5), Founders: []string{"a", "b"}})
-	for _, order := range []protocol.Order{protocol.OrderLeave, protocol.OrderJoin} {
-		n.Step(rules.Time(time.Hour), protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Order: order})
+	for _, command := range []protocol.Command{protocol.CommandLeave, protocol.CommandJoin} {
+		n.Step(rules.Time(time.Hour), protocol.Input{Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally), Command: command})
 		out := n.Step(rules.Time(time.Hour), protocol.Input{
 			Register: &rules.Register{Incarnation: 5}, Tally: new(rules.Tally),
 			Message: &protocol.Message{Kind: protocol.MessageAsk, Cluster: "story", From: fixture.Peer("b", 6)},
 		})
 		i := slices.IndexFunc(out.Messages, func(l protocol.Envelope) bool { return l.Message.Kind == protocol.MessageState })
-		if s := out.Messages[i].Message.State; s == nil || s.Left != (order == protocol.OrderLeave) {
-			t.Errorf("after command %v the node reported %+v", order, s)
+		if s := out.Messages[i].Message.State; s == nil || s.Left != (command == protocol.CommandLeave) {
+			t.Errorf("after command %v the node reported %+v", command, s)
 		}
 	}
 }
@@ -565,7 +565,7 @@ func TestLeaderLearnsOfRestart(t *testing.T) {
 	old.Record.InstanceRecord = record.InstanceRecord{Instance: 1, Generation: 1, Epoch: 4, Voters: []record.Voter{{Name: "c"}}}
 
 	founder.HandleBootstrapState(&protocol.Message{
-		Kind: protocol.MessageState, Instance: 1, From: old.Cfg.Self, State: &record.FoundState{Register: 1, Record: old.Record.InstanceRecord},
+		Kind: protocol.MessageState, Instance: 1, From: old.Cfg.Self, State: &record.BootstrapState{Register: 1, Record: old.Record.InstanceRecord},
 	})
 	for _, sent := range founder.Out.Messages {
 		if sent.Message.Kind == protocol.MessageState {
@@ -583,7 +583,7 @@ func TestFounderThatHasVotedConfirmsNoRoster(t *testing.T) {
 	for _, voted := range []bool{false, true} {
 		n := afterRemovalOfE("b", 1)
 		if voted {
-			n.Record.Votes = []record.FoundVote{{Instance: 1, Generation: 2, Proposer: "c"}}
+			n.Record.Votes = []record.BootstrapVote{{Instance: 1, Generation: 2, Proposer: "c"}}
 		}
 		next := fixture.Roster("a", "b", "c", "d", "f")
 		n.HandleRoster(&protocol.Message{Kind: protocol.MessageRoster, Instance: 1, Version: 1, From: fixture.Peer("a", 100), Roster: next})
@@ -598,14 +598,14 @@ func TestVoteIsSentOnlyIfStored(t *testing.T) {
 	for _, stored := range []int{record.MaxVotes - 1, record.MaxVotes} {
 		var known record.InstanceRecord
 		for i := range stored {
-			known.Votes = append(known.Votes, record.FoundVote{Instance: uint32(i + 1), Proposer: "c"})
+			known.Votes = append(known.Votes, record.BootstrapVote{Instance: uint32(i + 1), Proposer: "c"})
 		}
 		n := newFounder(protocol.Config{Self: fixture.Peer("b", 6), Founders: []string{"a", "b", "c"}, Record: known})
 		in := protocol.Input{Register: &rules.Register{Incarnation: 6}, Tally: new(rules.Tally)}
 		n.Step(rules.Time(time.Hour), in)
 		in.Message = &protocol.Message{
 			Kind: protocol.MessagePropose, Cluster: "story", Instance: 99, From: fixture.Peer("a", 5),
-			State: &record.FoundState{Record: known}, Roster: fixture.Roster("a", "b"),
+			State: &record.BootstrapState{Record: known}, Roster: fixture.Roster("a", "b"),
 		}
 		out := n.Step(rules.Time(2*time.Hour), in)
 		sent := slices.ContainsFunc(out.Messages, func(e protocol.Envelope) bool { return e.Message.Kind == protocol.MessageVote })

@@ -82,7 +82,7 @@ func TestClaimIsRedirectedToSuccessor(t *testing.T) {
 		n := newVoter(protocol.Config{Level: 1, Self: roster.At(c.asked).Peer})
 		n.Rosters = []member.HeldRoster{{Roster: roster}}
 		n.Reg = rules.Register{
-			Slot: c.asked, BeatBallot: rules.NewBallot(1, 1, 249), BeatAt: n.Now.Add(-c.silent), IntervalUS: 100_000,
+			Slot: c.asked, HeartbeatBallot: rules.NewBallot(1, 1, 249), HeartbeatAt: n.Now.Add(-c.silent), IntervalUS: 100_000,
 			Rounds: 7, Heard: c.heard,
 		}
 		n.Reg.Committed.Members = rules.Of(248, 249, 250)
@@ -99,7 +99,7 @@ func TestClaimIsRedirectedToSuccessor(t *testing.T) {
 func TestRepresentativeAsksAfterElection(t *testing.T) {
 	for silent, asks := range map[time.Duration]bool{800 * time.Millisecond: false, 1100 * time.Millisecond: true} {
 		n := newVoter(protocol.Config{Level: 1, Represents: true, Self: rules.Peer{Name: "a"}, Contacts: []string{"b:7746"}})
-		n.Reg = rules.Register{State: rules.RegisterMember, Slot: 3, BeatAt: n.Now.Add(-silent), IntervalUS: 100_000, Rounds: 7}
+		n.Reg = rules.Register{State: rules.RegisterMember, Slot: 3, HeartbeatAt: n.Now.Add(-silent), IntervalUS: 100_000, Rounds: 7}
 		if n.checkMembership(); len(n.Out.Messages) > 0 != asks {
 			t.Errorf("after %v of silence the node sent %d messages", silent, len(n.Out.Messages))
 		}

@@ -29,9 +29,9 @@ func (f *foreignHeartbeats) watch(n *member.State, answeredAt rules.Time) {
 	switch {
 	case !heartbeatLooksForeign(n, answeredAt):
 		*f = foreignHeartbeats{}
-	case f.since == 0 || f.ballot != r.BeatBallot || f.seq != r.Committed.Seq:
-		*f = foreignHeartbeats{since: r.BeatAt, ballot: r.BeatBallot, seq: r.Committed.Seq}
-	case !f.detected && r.BeatAt.Since(f.since) >= foreignFor:
+	case f.since == 0 || f.ballot != r.HeartbeatBallot || f.seq != r.Committed.Seq:
+		*f = foreignHeartbeats{since: r.HeartbeatAt, ballot: r.HeartbeatBallot, seq: r.Committed.Seq}
+	case !f.detected && r.HeartbeatAt.Since(f.since) >= foreignFor:
 		f.detected = true
 		n.Emit(protocol.Event{Kind: protocol.EventMismatch, To: f.seq, Why: WhyDuplicate(n.Cfg.Cluster)})
 	}
@@ -43,10 +43,10 @@ func (f *foreignHeartbeats) watch(n *member.State, answeredAt rules.Time) {
 func heartbeatLooksForeign(n *member.State, answeredAt rules.Time) bool {
 	r, c := &n.Reg, &n.Reg.Committed
 	switch {
-	case n.Role == member.Leader || r.BeatAt == 0 || n.Now.Since(r.BeatAt) >= r.SilentAfter():
+	case n.Role == member.Leader || r.HeartbeatAt == 0 || n.Now.Since(r.HeartbeatAt) >= r.SilentAfter():
 		return false
 	case r.Leader() == r.Slot: // The slot may have been reassigned, which the node learns only from an answer.
-		return n.Tally.Beating == 0 && (n.UnacceptedSince == 0 || answeredAt.Since(n.UnacceptedSince) >= n.MembershipDoubtAfter())
+		return n.Tally.Heartbeating == 0 && (n.UnacceptedSince == 0 || answeredAt.Since(n.UnacceptedSince) >= n.MembershipDoubtAfter())
 	case n.Cluster.Top > 0: // With several groups, heartbeats announce the cluster's view.
 		return false
 	}

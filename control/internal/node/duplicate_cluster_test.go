@@ -25,12 +25,12 @@ func TestForeignHeartbeatsAreDetected(t *testing.T) {
 	} {
 		n := &member.State{Role: member.Follower, Tally: new(rules.Tally), Reg: rules.Register{
 			State: rules.RegisterMember, Slot: 1, IntervalUS: 100_000, Rounds: 5,
-			BeatBallot: rules.NewBallot(1, 1, c.leader), Committed: rules.Commit{Seq: 7, Digest: 70}, Epoch: c.epoch, EpochDigest: c.digest,
+			HeartbeatBallot: rules.NewBallot(1, 1, c.leader), Committed: rules.Commit{Seq: 7, Digest: 70}, Epoch: c.epoch, EpochDigest: c.digest,
 		}}
 		var f foreignHeartbeats
 		for passed := time.Duration(0); passed <= c.lasts; passed += time.Second {
 			n.Now = rules.Time(time.Hour + passed)
-			n.Reg.BeatAt = n.Now
+			n.Reg.HeartbeatAt = n.Now
 			f.watch(n, 0)
 		}
 		if f.detected != c.want || (len(n.Out.Events) == 1) != c.want {
@@ -46,17 +46,17 @@ func TestReassignedSlotIsNoDuplicateCluster(t *testing.T) {
 	for _, canSend := range []bool{true, false} {
 		start := rules.Time(time.Hour)
 		n := &member.State{Role: member.Follower, Tally: new(rules.Tally), UnacceptedSince: start, Reg: rules.Register{
-			State: rules.RegisterMember, Slot: 1, IntervalUS: 1_000_000, Rounds: 5, BeatBallot: rules.NewBallot(2, 1, 1),
+			State: rules.RegisterMember, Slot: 1, IntervalUS: 1_000_000, Rounds: 5, HeartbeatBallot: rules.NewBallot(2, 1, 1),
 		}}
 		var f foreignHeartbeats
 		answeredAt := start
 		for n.Now = start; !f.detected && n.Now.Since(start) < time.Minute; n.Now = n.Now.Add(time.Second) {
-			if n.Reg.BeatAt = n.Now; canSend {
+			if n.Reg.HeartbeatAt = n.Now; canSend {
 				answeredAt = n.Now
 			}
 			f.watch(n, answeredAt)
 		}
-		if got, want := n.Reg.BeatAt.Since(start), n.MembershipDoubtAfter()+foreignFor; canSend && got != want {
+		if got, want := n.Reg.HeartbeatAt.Since(start), n.MembershipDoubtAfter()+foreignFor; canSend && got != want {
 			t.Errorf("the node blames another cluster after %v, want %v", got, want)
 		}
 		if !canSend && f.detected {

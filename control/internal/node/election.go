@@ -32,7 +32,7 @@ func (n *Node) follow() {
 		return
 	}
 	// The successor must have heard a heartbeat of that ballot, because it inherits the hold-off (lease rule 5).
-	if n.wake&rules.WakeHandOver != 0 && n.Reg.Promised == n.Reg.BeatBallot && !n.Leaving && n.AcceptedRoster() != nil {
+	if n.wake&rules.WakeHandOver != 0 && n.Reg.Promised == n.Reg.HeartbeatBallot && !n.Leaving && n.AcceptedRoster() != nil {
 		n.startCampaign(n.Reg.Promised, "the previous leader transferred leadership")
 		return
 	}
@@ -50,9 +50,9 @@ func (n *Node) follow() {
 			return
 		}
 	}
-	silent := n.Now.Since(n.Reg.BeatAt)
+	silent := n.Now.Since(n.Reg.HeartbeatAt)
 	i := n.Reg.Interval()
-	if n.Reg.BeatAt == 0 || silent < n.Reg.SilentAfter() {
+	if n.Reg.HeartbeatAt == 0 || silent < n.Reg.SilentAfter() {
 		if n.Follower.Active {
 			n.Follower = election.Follower{}
 		}
@@ -60,7 +60,7 @@ func (n *Node) follow() {
 		return
 	}
 	n.Follower.WatchLeader(n.State, i)
-	if n.mayCampaign(n.Reg.BeatAt.Add(n.Reg.Calm() + i/8 + time.Duration(n.Rank())*i)) {
+	if n.mayCampaign(n.Reg.HeartbeatAt.Add(n.Reg.Calm() + i/8 + time.Duration(n.Rank())*i)) {
 		n.startCampaign(0, fmt.Sprintf("no heartbeat from %s for %.1f intervals", n.NameOf(n.Reg.Leader()), float64(silent)/float64(i)))
 		return
 	}
@@ -96,7 +96,7 @@ func (n *Node) campaign() {
 		c.Refusals++
 		n.StandDown()
 		return
-	case n.Reg.BeatAt > c.StartedAt && (c.Prior == 0 || c.Prepares > 4):
+	case n.Reg.HeartbeatAt > c.StartedAt && (c.Prior == 0 || c.Prepares > 4):
 		// A leader is active after all. After a transfer, the first prepare frames may cross the old leader's last
 		// heartbeats, so those are tolerated.
 		n.StandDown()
@@ -132,7 +132,7 @@ func (n *Node) campaign() {
 		return
 	}
 	// The number of prepares is not enough, because candidates may keep outbidding each other.
-	leaderless := n.Now.Since(max(n.Reg.BeatAt, n.Since))
+	leaderless := n.Now.Since(max(n.Reg.HeartbeatAt, n.Since))
 	if !c.ReportedLoss && (c.Prepares > election.FastPrepares || leaderless > 3*n.Reg.Calm()) {
 		c.ReportedLoss = true
 		n.Emit(protocol.Event{Kind: protocol.EventLost, Ballot: c.Ballot, Why: "no leader, and no quorum answers"})
@@ -160,13 +160,13 @@ func (n *Node) campaign() {
 // whether it did.
 func (n *Node) succeedResignedLeader() bool {
 	r := &n.Reg
-	if r.Away == 0 || n.Leaving || r.Accused.Has(r.Slot) || !n.Now.Before(r.BeatAt.Add(r.Calm())) {
+	if r.Away == 0 || n.Leaving || r.Accused.Has(r.Slot) || !n.Now.Before(r.HeartbeatAt.Add(r.Calm())) {
 		return false
 	}
-	if !n.mayCampaign(r.BeatAt.Add(time.Duration(n.Rank()) * r.Interval())) {
+	if !n.mayCampaign(r.HeartbeatAt.Add(time.Duration(n.Rank()) * r.Interval())) {
 		return false
 	}
-	n.startCampaign(r.BeatBallot, "the leader resigned because its daemon did not respond in time")
+	n.startCampaign(r.HeartbeatBallot, "the leader resigned because its daemon did not respond in time")
 	return true
 }
 
@@ -190,7 +190,7 @@ func (n *Node) mayCampaign(turn rules.Time) bool {
 
 // accusedBy returns the members that the leader with the given ballot accused when it resigned, except for this node.
 func (n *Node) accusedBy(prior rules.Ballot) (accused rules.Bitmap) {
-	if n.Reg.Away != 0 && prior == n.Reg.BeatBallot {
+	if n.Reg.Away != 0 && prior == n.Reg.HeartbeatBallot {
 		accused = n.Reg.Accused
 		accused.Clear(n.Reg.Slot)
 	}
@@ -225,7 +225,7 @@ func (n *Node) startCampaignWith(roster uint64, prior rules.Ballot, why string) 
 	}
 	refused := n.candidate.Refusals
 	silent := n.candidate.Silent
-	if n.Reg.BeatAt > n.candidate.StartedAt { // There has been a leader since the last campaign.
+	if n.Reg.HeartbeatAt > n.candidate.StartedAt { // There has been a leader since the last campaign.
 		refused = 0
 		silent = rules.Bitmap{}
 	}
@@ -246,8 +246,8 @@ func (n *Node) startCampaignWith(roster uint64, prior rules.Ballot, why string) 
 	}
 	n.Role = member.Candidate
 	n.candidate.HoldCountingRoster(n.State)
-	n.Command(rules.Command{
-		Kind: rules.CommandAsk, Ballot: n.candidate.Ballot, Preparing: 1, WindowNS: uint64(n.Reg.Rounds) * uint64(n.Reg.Interval()),
+	n.Operate(rules.Operation{
+		Kind: rules.OperationAsk, Ballot: n.candidate.Ballot, Preparing: 1, WindowNS: uint64(n.Reg.Rounds) * uint64(n.Reg.Interval()),
 	})
 	n.candidate.SendPrepares(n.State, n.candidate.Asked)
 }
@@ -257,7 +257,7 @@ func (n *Node) startCampaignWith(roster uint64, prior rules.Ballot, why string) 
 func (n *Node) discoversRemoval() bool {
 	for s := range n.candidate.Asked.All() {
 		m := &n.Tally.Members[s]
-		if n.Tally.Heard[s].EchoAt == 0 { // The entry is left over from an earlier ballot.
+		if n.Tally.Heard[s].ReplyAt == 0 { // The entry is left over from an earlier ballot.
 			continue
 		}
 		own, other := &n.Reg.Accepted, &m.Accepted
@@ -305,7 +305,7 @@ func (n *Node) StandDown() {
 	n.Role = member.Follower
 	n.stopTally()
 	// Candidates without a quorum outbid each other. They slow down, because they would otherwise use up the terms.
-	futile := min(max(n.Now.Since(max(n.Reg.BeatAt, n.Since))-n.Reg.LostAfter(), 0), protocol.PromptRetryInterval)
+	futile := min(max(n.Now.Since(max(n.Reg.HeartbeatAt, n.Since))-n.Reg.LostAfter(), 0), protocol.PromptRetryInterval)
 	n.Follower = election.Follower{CampaignAt: n.Now.Add(time.Duration(2+n.Rank())*n.Reg.Interval() + futile)}
 	// The node must keep asking whether it is still a member.
 	n.WakeAt(min(n.Follower.CampaignAt, n.Now.Add(protocol.PromptRetryInterval)))

@@ -24,16 +24,16 @@ func TestHeartbeatEndsCampaign(t *testing.T) {
 	ballot, all := rules.NewBallot(1, 1, 0), rules.Of(0, 1, 2)
 	view := rules.Proposal{Ballot: ballot, Seq: 2, Roster: c.Rosters[0].Version(), New: all, Old: all}
 	r := &rules.Register{
-		State: rules.RegisterMember, Instance: 1, Slot: 1, Incarnation: 101, Promised: ballot, Accepted: view, BeatBallot: ballot, Heard: all,
+		State: rules.RegisterMember, Instance: 1, Slot: 1, Incarnation: 101, Promised: ballot, Accepted: view, HeartbeatBallot: ballot, Heard: all,
 		Committed: rules.Commit{Ballot: ballot, Seq: 2, Roster: view.Roster, Members: all}, IntervalUS: 100_000, Rounds: 5,
 	}
 	r.Rosters[0] = view.Roster
 	tally := new(rules.Tally)
 	prepares := func(at rules.Time) (sent int) {
 		out := n.Step(at, protocol.Input{Register: r, Tally: tally})
-		for i := range out.Commands {
-			if k := out.Commands[i].Kind; k == rules.CommandAsk {
-				rules.Apply(&out.Commands[i], r, tally)
+		for i := range out.Operations {
+			if k := out.Operations[i].Kind; k == rules.OperationAsk {
+				rules.Apply(&out.Operations[i], r, tally)
 			}
 		}
 		for i := range out.Frames {
@@ -44,14 +44,14 @@ func TestHeartbeatEndsCampaign(t *testing.T) {
 		return sent
 	}
 	now := rules.Time(time.Hour)
-	r.BeatAt = now
+	r.HeartbeatAt = now
 	for sent := 0; sent == 0; sent = prepares(now) {
-		if now = now.Add(c.Interval); now.Since(r.BeatAt) > 20*c.Interval {
+		if now = now.Add(c.Interval); now.Since(r.HeartbeatAt) > 20*c.Interval {
 			t.Fatal("the node does not campaign although heartbeats have stopped")
 		}
 	}
 	for range 20 {
-		r.BeatAt = now.Add(c.Interval / 2)
+		r.HeartbeatAt = now.Add(c.Interval / 2)
 		now = now.Add(c.Interval)
 		if prepares(now) > 0 {
 			t.Fatalf("the node sends prepare frames although heartbeats arrive; it is a %s", n.Role)
@@ -64,9 +64,9 @@ func TestHeartbeatEndsCampaign(t *testing.T) {
 // campaign only if there is still no leader.
 func TestSecondSuccessorDefersToFirst(t *testing.T) {
 	n, _, _ := newCandidate()
-	n.Reg.BeatAt, n.Reg.Slot = rules.Time(time.Hour), 1
+	n.Reg.HeartbeatAt, n.Reg.Slot = rules.Time(time.Hour), 1
 	interval := n.Reg.Interval()
-	turn := n.Reg.BeatAt.Add(n.Reg.Calm())
+	turn := n.Reg.HeartbeatAt.Add(n.Reg.Calm())
 	n.Now = turn
 	if n.Reg.Promised = rules.NewBallot(1, 2, 0); n.mayCampaign(turn) {
 		t.Error("the node outbids the candidate that it has just promised")
@@ -87,14 +87,14 @@ func TestSecondSuccessorDefersToFirst(t *testing.T) {
 // election.
 func TestProbesAlignWithHeartbeatSchedule(t *testing.T) {
 	n, _, _ := newCandidate()
-	n.Reg.BeatAt, n.Reg.Heard = rules.Time(time.Hour), rules.Of(0, 1, 2)
+	n.Reg.HeartbeatAt, n.Reg.Heard = rules.Time(time.Hour), rules.Of(0, 1, 2)
 	interval := n.Reg.Interval()
 	for _, c := range []struct{ wakes, next float64 }{{3, 4}, {4.4, 5}, {5.1, 6}} {
-		n.Now = n.Reg.BeatAt.Add(time.Duration(c.wakes * float64(interval)))
+		n.Now = n.Reg.HeartbeatAt.Add(time.Duration(c.wakes * float64(interval)))
 		n.Follower.WatchLeader(n.State, interval)
-		if n.Follower.Rounds[0].StartedAt != n.Now || n.Follower.NextProbeAt != n.Reg.BeatAt.Add(time.Duration(c.next)*interval) {
+		if n.Follower.Rounds[0].StartedAt != n.Now || n.Follower.NextProbeAt != n.Reg.HeartbeatAt.Add(time.Duration(c.next)*interval) {
 			t.Errorf("after %.1f intervals, the last probe is %v old and the next is due at %v",
-				c.wakes, n.Now.Since(n.Follower.Rounds[0].StartedAt), n.Follower.NextProbeAt.Since(n.Reg.BeatAt))
+				c.wakes, n.Now.Since(n.Follower.Rounds[0].StartedAt), n.Follower.NextProbeAt.Since(n.Reg.HeartbeatAt))
 		}
 	}
 }
@@ -103,10 +103,10 @@ func TestProbesAlignWithHeartbeatSchedule(t *testing.T) {
 // being sent, as most answers do in a large group.
 func TestEarlyProbeAnswersCount(t *testing.T) {
 	n, _, _ := newCandidate()
-	n.Reg.BeatAt, n.Reg.Heard, n.Tally = rules.Time(time.Hour), rules.Of(0, 1, 2), new(rules.Tally)
+	n.Reg.HeartbeatAt, n.Reg.Heard, n.Tally = rules.Time(time.Hour), rules.Of(0, 1, 2), new(rules.Tally)
 	n.Reg.Committed.Members.Set(3)
 	interval := n.Reg.Interval()
-	n.Now = n.Reg.BeatAt.Add(3 * interval)
+	n.Now = n.Reg.HeartbeatAt.Add(3 * interval)
 	n.Follower.WatchLeader(n.State, interval)
 	n.Tally.Heard[1].AnswerAt = n.Now.Add(time.Microsecond)
 	n.Follower.NoteProbesSent(n.Now.Add(2 * time.Microsecond))
@@ -137,7 +137,7 @@ func newCandidate() (n *Node, members, later *rules.Roster) {
 	all := rules.Of(0, 1, 2)
 	view := rules.Proposal{Ballot: rules.NewBallot(1, 1, 2), Seq: 2, Roster: members.Version(), New: all, Old: all}
 	n.Role, n.Reg = member.Follower, rules.Register{
-		State: rules.RegisterMember, Instance: 1, Slot: 0, Incarnation: 100, Promised: view.Ballot, Accepted: view, BeatBallot: view.Ballot,
+		State: rules.RegisterMember, Instance: 1, Slot: 0, Incarnation: 100, Promised: view.Ballot, Accepted: view, HeartbeatBallot: view.Ballot,
 		Committed: rules.Commit{Ballot: view.Ballot, Seq: 2, Roster: view.Roster, Members: all}, IntervalUS: 100_000, Rounds: 5,
 	}
 	n.HoldRoster(members)
@@ -182,7 +182,7 @@ func TestCandidateSwitchesToProposalsRoster(t *testing.T) {
 	promised := func(by ...uint16) {
 		n.Tally.Ballot, n.Tally.Preparing, n.Tally.Promises = n.candidate.Ballot, 1, rules.Of(by...)
 		for _, s := range by {
-			n.Tally.Heard[s].EchoAt, n.Tally.Members[s].Accepted = n.Now, n.Reg.Accepted
+			n.Tally.Heard[s].ReplyAt, n.Tally.Members[s].Accepted = n.Now, n.Reg.Accepted
 		}
 		view := &n.Tally.Members[2].Accepted
 		view.Ballot, view.Seq, view.Roster = rules.NewBallot(1, 2, 2), 5, later.Version()
@@ -220,7 +220,7 @@ func TestInheritedRemovalDelaysLeadership(t *testing.T) {
 		roleAfter := func(after time.Duration) member.Role {
 			n.Now = n.candidate.StartedAt.Add(after)
 			n.Tally.Ballot, n.Tally.Preparing, n.Tally.Promises = n.candidate.Ballot, 1, rules.Of(0, 2)
-			n.Tally.Members[0].Accepted, n.Tally.Heard[2].EchoAt = n.Reg.Accepted, n.Now
+			n.Tally.Members[0].Accepted, n.Tally.Heard[2].ReplyAt = n.Reg.Accepted, n.Now
 			n.campaign()
 			return n.Role
 		}
@@ -260,7 +260,7 @@ func TestRefusedCandidateSkipsTerms(t *testing.T) {
 	}
 	others = n.candidate.Ballot.Term() + 1
 	refuse()
-	n.Reg.BeatAt = n.Now.Add(1)
+	n.Reg.HeartbeatAt = n.Now.Add(1)
 	n.Now = n.Now.Add(time.Second)
 	if n.startCampaign(0, "no heartbeat"); n.candidate.Ballot.Term() != others+1 {
 		t.Errorf("the ballot is %v after there was a leader, want term %d", n.candidate.Ballot, others+1)
@@ -324,7 +324,7 @@ func TestSuccessionFollowsPreferences(t *testing.T) {
 		n := newVoter(protocol.Config{Self: rules.Peer{Name: name}, Prefer: []string{"d"}, Avoid: []string{"c"}})
 		n.Rosters = []member.HeldRoster{member.NewHeldRoster(r)}
 		n.Reg.State, n.Reg.Slot, n.Reg.Incarnation = rules.RegisterMember, uint16(slot), uint64(100+slot)
-		n.Reg.BeatBallot, n.Reg.Heard = rules.NewBallot(1, 1, 1), rules.Of(0, 1, 2, 3, 4) // Node b is the leader.
+		n.Reg.HeartbeatBallot, n.Reg.Heard = rules.NewBallot(1, 1, 1), rules.Of(0, 1, 2, 3, 4) // Node b is the leader.
 		n.Reg.Accepted.New = rules.Of(0, 1, 2, 3, 4)
 		ranks[name] = n.Rank()
 
@@ -334,7 +334,7 @@ func TestSuccessionFollowsPreferences(t *testing.T) {
 		n.Role = member.Leader
 		n.ResetLeader(leader.Term{Ballot: rules.NewBallot(1, 1, 1), View: n.Reg.Accepted})
 		for s := range n.Tally.Heard {
-			n.Tally.Heard[s].EchoAt = n.Now
+			n.Tally.Heard[s].ReplyAt = n.Now
 		}
 		n.leave()
 		if to := n.Out.Frames[0].To; to != rules.Of(3) {

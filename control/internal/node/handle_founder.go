@@ -43,7 +43,9 @@ func (f FounderHandle) VotedInstance(now rules.Time) uint32 {
 }
 
 // Sought returns the voters that do not answer the node's queries, or nil if there are none.
-func (f FounderHandle) Sought(now rules.Time) *record.FoundState { return f.node.Founder.Sought(now) }
+func (f FounderHandle) Sought(now rules.Time) *record.BootstrapState {
+	return f.node.Founder.Sought(now)
+}
 
 // DetectsDuplicate reports whether another cluster with the same name and key prevents bootstrapping.
 func (f FounderHandle) DetectsDuplicate(now rules.Time) bool {

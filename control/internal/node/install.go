@@ -49,7 +49,7 @@ func (n *Node) install() {
 		return
 	}
 	v.Leader = leader
-	n.publishView(n.Cfg.Contents.Share(v))
+	n.publishView(n.Cfg.GroupStateCodec.Share(v))
 	if t, _ := n.VMTable(r); t != nil {
 		n.Out.Virtual = t.At(placement.Presence(placement.GroupsOf(v), t))
 	}
@@ -58,7 +58,7 @@ func (n *Node) install() {
 // publishView makes v the node's current view, and emits the event for it.
 func (n *Node) publishView(v *view.View) {
 	// The driver reads the clock before the register, so the heartbeat may be later than Now.
-	at := max(n.Now, n.Reg.BeatAt)
+	at := max(n.Now, n.Reg.HeartbeatAt)
 	e := protocol.Event{Kind: protocol.EventInstalled, To: v.Epoch, Leader: v.Leader, Install: at}
 	if n.Role == member.Leader && n.Leader.LastChange().To == v.Epoch {
 		e = n.Leader.LastChange()

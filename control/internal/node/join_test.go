@@ -105,13 +105,13 @@ func TestLateRemovalNoticeIsIgnored(t *testing.T) {
 		now := rules.Time(time.Hour)
 		r := &rules.Register{
 			State: rules.RegisterMember, Incarnation: 5, Instance: 1, Slot: 2, Rounds: 5, IntervalUS: 100_000,
-			Promised: rules.NewBallot(1, 1, 1), BeatBallot: rules.NewBallot(1, 1, 1), BeatAt: now.Add(-silent),
+			Promised: rules.NewBallot(1, 1, 1), HeartbeatBallot: rules.NewBallot(1, 1, 1), HeartbeatAt: now.Add(-silent),
 		}
 		out := n.Step(now, protocol.Input{Register: r, Tally: new(rules.Tally), Message: &protocol.Message{
 			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1,
 			From: fixture.Peer("b", 6), Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
 		}})
-		if stays := len(out.Commands) == 0; stays != (silent == 0) {
+		if stays := len(out.Operations) == 0; stays != (silent == 0) {
 			t.Errorf("the last heartbeat was %v ago; the node stays: %v", silent, stays)
 		}
 	}
@@ -142,7 +142,7 @@ func TestMemberYieldsToReformedGroup(t *testing.T) {
 		n := newVoter(protocol.Config{Self: fixture.Peer("a", 0)})
 		n.Role, n.Reg = member.Follower, rules.Register{
 			State: rules.RegisterMember, Instance: 1, Slot: 1, Incarnation: 8,
-			BeatBallot: rules.NewBallot(generation, 1, 2), Committed: rules.Commit{Ballot: rules.NewBallot(1, 1, 2), Seq: 5},
+			HeartbeatBallot: rules.NewBallot(generation, 1, 2), Committed: rules.Commit{Ballot: rules.NewBallot(1, 1, 2), Seq: 5},
 		}
 		roster := new(rules.Roster).With(rules.Entry{Slot: 1, Peer: fixture.Peer("a", 7)})
 		n.HandleRoster(&protocol.Message{
@@ -243,7 +243,7 @@ func TestLateNoticeSparesTheNextGeneration(t *testing.T) {
 func TestJoinerIgnoresHeartbeatsToItsPredecessor(t *testing.T) {
 	n := newVoter(protocol.Config{Level: 1, Represents: true, Self: rules.Peer{Name: "a"}, Contacts: []string{"b:7746"}})
 	n.Since = n.Now.Add(-time.Second)
-	n.Reg = rules.Register{State: rules.RegisterJoining, Slot: 3, BeatAt: n.Now, IntervalUS: 100_000, Rounds: 7}
+	n.Reg = rules.Register{State: rules.RegisterJoining, Slot: 3, HeartbeatAt: n.Now, IntervalUS: 100_000, Rounds: 7}
 	if n.checkMembership(); len(n.Out.Messages) == 0 {
 		t.Error("the node does not ask again")
 	}
@@ -266,8 +266,8 @@ func TestOnlyLeaderAsksForItsGroupsSlot(t *testing.T) {
 // the old group for news, although that group's views had higher numbers.
 func TestRosterOfEarlierGenerationIsIgnored(t *testing.T) {
 	n := New(protocol.Config{Cluster: "story", Self: fixture.Peer("a", 5), Interval: 100 * time.Millisecond, Rounds: 5})
-	n.Reg.BeatBallot = rules.NewBallot(2, 1, 0)
-	n.Reg.Committed = rules.Commit{Ballot: n.Reg.BeatBallot, Seq: 2}
+	n.Reg.HeartbeatBallot = rules.NewBallot(2, 1, 0)
+	n.Reg.Committed = rules.Commit{Ballot: n.Reg.HeartbeatBallot, Seq: 2}
 	for generation, want := range []bool{true, false, true} { // The two oldest releases send generation 0.
 		if got := n.isOutdatedBy(&protocol.Message{Version: uint64(generation), Epoch: 3}); got != want {
 			t.Errorf("view 3 of generation %d outdates view 2 of generation 2: %v, want %v", generation, got, want)
@@ -281,21 +281,21 @@ func TestMemberThatCannotAcceptAsksWhetherItWasRemoved(t *testing.T) {
 	for _, accepts := range []bool{true, false} {
 		n := afterRemovalOfE("d", 3)
 		reg, start, askedAfter := n.Reg, n.Now, time.Duration(0)
-		reg.Promised, reg.BeatBallot = rules.NewBallot(2, 1, 3), rules.NewBallot(2, 1, 3)
+		reg.Promised, reg.HeartbeatBallot = rules.NewBallot(2, 1, 3), rules.NewBallot(2, 1, 3)
 		if accepts {
-			reg.Accepted.Ballot = reg.BeatBallot
+			reg.Accepted.Ballot = reg.HeartbeatBallot
 		}
 		input := protocol.Input{Register: &reg, Tally: new(rules.Tally)}
-		for reg.BeatAt = start; askedAfter == 0 && reg.BeatAt.Since(start) < time.Minute; reg.BeatAt = reg.BeatAt.Add(reg.Interval()) {
-			if n.Step(reg.BeatAt, input); n.Joiner.Attempts > 0 {
-				askedAfter = reg.BeatAt.Since(start)
+		for reg.HeartbeatAt = start; askedAfter == 0 && reg.HeartbeatAt.Since(start) < time.Minute; reg.HeartbeatAt = reg.HeartbeatAt.Add(reg.Interval()) {
+			if n.Step(reg.HeartbeatAt, input); n.Joiner.Attempts > 0 {
+				askedAfter = reg.HeartbeatAt.Since(start)
 			}
 		}
 		input.Message = &protocol.Message{
 			Kind: protocol.MessageAnswer, Cluster: "story", Instance: 1, From: fixture.Peer("f", 5),
 			Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
 		}
-		n.Step(reg.BeatAt, input)
+		n.Step(reg.HeartbeatAt, input)
 		if accepts && (askedAfter != 0 || n.Role != member.Follower) || !accepts && (askedAfter != reg.LostAfter() || n.Role != member.Absent) {
 			t.Errorf("the register accepts the heartbeats: %v; the node asked after %v, and is %s", accepts, askedAfter, n.Role)
 		}
@@ -308,8 +308,8 @@ func TestJoiningNodeAsksAgainDespiteHeartbeats(t *testing.T) {
 	n := afterRemovalOfE("e", 4)
 	reg, start := n.Reg, n.Now
 	reg.State = rules.RegisterJoining
-	for ; reg.BeatAt.Since(start) <= reg.LostAfter(); reg.BeatAt = reg.BeatAt.Add(reg.Interval()) {
-		n.Step(reg.BeatAt, protocol.Input{Register: &reg, Tally: new(rules.Tally)})
+	for ; reg.HeartbeatAt.Since(start) <= reg.LostAfter(); reg.HeartbeatAt = reg.HeartbeatAt.Add(reg.Interval()) {
+		n.Step(reg.HeartbeatAt, protocol.Input{Register: &reg, Tally: new(rules.Tally)})
 	}
 	if n.Joiner.Attempts == 0 {
 		t.Errorf("the node has not asked again after %v", reg.LostAfter())

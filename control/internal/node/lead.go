@@ -41,7 +41,7 @@ func (n *Node) stepDown(why string) {
 	n.Role = member.Follower
 	n.stopTally()
 	n.Follower = election.Follower{}
-	if n.Reg.BeatAt != 0 {
-		n.WakeAt(n.Reg.BeatAt.Add(n.Reg.Calm()))
+	if n.Reg.HeartbeatAt != 0 {
+		n.WakeAt(n.Reg.HeartbeatAt.Add(n.Reg.Calm()))
 	}
 }

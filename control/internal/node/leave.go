@@ -23,7 +23,7 @@ func (n *Node) vacate() {
 	n.stopTally()
 	n.Out.RecordFirst = true // The node must know the last voters when it returns.
 	n.Founder.NoteMember(n.ForBootstrap(), n.Reg.Instance)
-	n.Command(rules.Command{Kind: rules.CommandVacate})
+	n.Operate(rules.Operation{Kind: rules.OperationVacate})
 	n.becomeAbsent()
 }
 

@@ -67,7 +67,7 @@ func (n *Node) Step(now rules.Time, in protocol.Input) protocol.Output {
 	if !n.started {
 		n.started, n.Since = true, now
 		if n.Record.HasForgottenVote() {
-			n.Command(rules.Command{Kind: rules.CommandVacate})
+			n.Operate(rules.Operation{Kind: rules.OperationVacate})
 		}
 	}
 	if n.Children != nil && n.Reg.Instance != 0 {
@@ -145,31 +145,31 @@ func (n *Node) Watch() rules.Bitmap {
 
 // handleOperatorCommand executes the operator command in the input, if there is one.
 func (n *Node) handleOperatorCommand(in protocol.Input) {
-	switch in.Order {
-	case protocol.OrderLeave:
+	switch in.Command {
+	case protocol.CommandLeave:
 		// The host repeats the command in every step, and that must not cut short the wait for other leaving members.
 		if !n.Leaving || n.Role != member.Leader {
 			n.leave()
 		}
-	case protocol.OrderJoin:
+	case protocol.CommandJoin:
 		n.Leaving, n.rejoinInstance = false, n.Reg.Instance
 		if n.Role == member.Left {
 			n.Founder.MemberHeardAt = n.Now
 			n.becomeAbsent()
 		}
-	case protocol.OrderShutdown:
+	case protocol.CommandShutdown:
 		n.shutdown(in.Force, everyone)
-	case protocol.OrderReadmit:
+	case protocol.CommandReadmit:
 		n.readmit(in.Name)
-	case protocol.OrderRecover:
+	case protocol.CommandRecover:
 		if !n.Founder.CancelVotes(n.ForBootstrap()) {
 			n.startRecovery()
 		}
-	case protocol.OrderResign:
+	case protocol.CommandResign:
 		if n.Role == member.Leader {
 			n.Leader.OfferLeadership(n.State)
 		}
-	case protocol.OrderAbandon:
+	case protocol.CommandAbandon:
 		n.Founder.Abandon(n.ForBootstrap(), in.Abandon)
 	}
 }
@@ -206,7 +206,7 @@ func (n *Node) adoptRegister() {
 	}
 	n.Role = member.Follower
 	n.Since = n.Now
-	wasLeader := n.Reg.BeatBallot != 0 && n.Reg.Leader() == n.Reg.Slot && n.Reg.Promised == n.Reg.BeatBallot
+	wasLeader := n.Reg.HeartbeatBallot != 0 && n.Reg.Leader() == n.Reg.Slot && n.Reg.Promised == n.Reg.HeartbeatBallot
 	switch {
 	case !wasLeader:
 	case n.Reg.State == rules.RegisterMember && n.AcceptedRoster() != nil:
@@ -232,7 +232,7 @@ func (n *Node) seekGroup() {
 // stopTally makes the tally stop sending heartbeats and collecting promises.
 func (n *Node) stopTally() {
 	if n.Place.Votes() {
-		n.Command(rules.Command{Kind: rules.CommandAsk})
+		n.Operate(rules.Operation{Kind: rules.OperationAsk})
 	}
 }
 

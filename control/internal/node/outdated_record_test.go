@@ -12,7 +12,7 @@ import (
 )
 
 // stateFrom returns the message in which a founder reports its state.
-func stateFrom(from rules.Peer, s record.FoundState) *protocol.Message {
+func stateFrom(from rules.Peer, s record.BootstrapState) *protocol.Message {
 	return &protocol.Message{Kind: protocol.MessageState, Cluster: "story", Instance: s.Register, From: from, State: &s}
 }
 
@@ -25,10 +25,10 @@ func TestCopyOfOutdatedRecordRemovesNoLeader(t *testing.T) {
 		return b.Step(b.Now.Add(after), protocol.Input{Register: &reg, Tally: new(rules.Tally), Message: m})
 	}
 	step(0, nil)
-	step(reg.LostAfter(), stateFrom(fixture.Peer("c", 2), record.FoundState{Record: record.InstanceRecord{
+	step(reg.LostAfter(), stateFrom(fixture.Peer("c", 2), record.BootstrapState{Record: record.InstanceRecord{
 		Instance: 1, Generation: 2, Epoch: record.FirstEpoch(2), Voters: []record.Voter{{Name: "a"}, {Name: "b"}, {Name: "c"}},
 	}}))
-	out := step(time.Second, stateFrom(fixture.Peer("a", 0), record.FoundState{
+	out := step(time.Second, stateFrom(fixture.Peer("a", 0), record.BootstrapState{
 		Register: 1, Record: record.InstanceRecord{Instance: 1, Generation: 1, Epoch: 7},
 	}))
 	a := afterRemovalOfE("a", 0)
@@ -51,7 +51,7 @@ func TestNodeThatLeftStopsPollingOnceProposalHasStarted(t *testing.T) {
 	n := newVoter(protocol.Config{Self: fixture.Peer("d", 0), Founders: []string{"a", "b", "c"}, Contacts: []string{"a:7746"}})
 	n.Role, n.Record.Instance, n.Record.Generation = member.Left, 1, 1
 	n.Record.VoteFor(record.NewLifetime(1, 2), "a", fixture.Roster("a", "b", "c", "d"))
-	answer := stateFrom(fixture.Peer("a", 0), record.FoundState{Register: 1, Record: record.InstanceRecord{
+	answer := stateFrom(fixture.Peer("a", 0), record.BootstrapState{Register: 1, Record: record.InstanceRecord{
 		Instance: 1, Generation: 2, TriedGeneration: 2, Epoch: record.FirstEpoch(2) + 1, Voters: []record.Voter{{Name: "a"}, {Name: "b"}},
 	}})
 	answer.Answer = &protocol.Answer{Status: protocol.AnswerMember, Why: "a"}
@@ -69,7 +69,7 @@ func TestLeaderYieldsToRecoveryByRelease04(t *testing.T) {
 	b := afterRemovalOfE("b", 1)
 	b.Reg.Promised, b.Reg.Accepted.Seq, b.Reg.Committed.Seq = rules.NewBallot(2, 1, 2), epoch, epoch
 	b.Record.InstanceRecord = record.InstanceRecord{Instance: 1, Generation: 2, Epoch: epoch, Voters: []record.Voter{{Name: "b"}, {Name: "c"}}}
-	b.HandleBootstrapState(stateFrom(fixture.Peer("a", 0), record.FoundState{
+	b.HandleBootstrapState(stateFrom(fixture.Peer("a", 0), record.BootstrapState{
 		Register: 1, Record: record.InstanceRecord{Instance: 1, Generation: 1, Epoch: 7},
 	}))
 	a := afterRemovalOfE("a", 0)

@@ -41,8 +41,8 @@ func (n *Node) watchRails() {
 	if leads {
 		findLost = n.lostByReplies
 	}
-	if w.ballot != n.Reg.BeatBallot {
-		w.ballot, w.firstRound = n.Reg.BeatBallot, n.Reg.BeatRound
+	if w.ballot != n.Reg.HeartbeatBallot {
+		w.ballot, w.firstRound = n.Reg.HeartbeatBallot, n.Reg.HeartbeatRound
 	}
 	lost, checked := findLost()
 	for rail := range lost {
@@ -79,7 +79,7 @@ func (n *Node) lostByReplies() (lost [rules.RailsMax]rules.Bitmap, checked rules
 		return n.rails.last(), l.Proposal().New
 	}
 	n.rails.useRoster(l.Roster())
-	for _, s := range l.Roster().Seats {
+	for _, s := range l.Roster().Entries {
 		if s.Slot == n.Reg.Slot || !l.Proposal().New.Has(s.Slot) {
 			continue
 		}
@@ -99,7 +99,7 @@ func (n *Node) lostByHeartbeats() (lost [rules.RailsMax]rules.Bitmap, checked ru
 	}
 	n.rails.useRoster(r)
 	if leader := r.At(n.Reg.Leader()); leader != nil {
-		n.addLost(&lost, leader.Slot, leader.Rails, &n.Reg.BeatRails, 0, n.Reg.BeatRound)
+		n.addLost(&lost, leader.Slot, leader.Rails, &n.Reg.HeartbeatRails, 0, n.Reg.HeartbeatRound)
 	}
 	return lost, rules.Of(n.Reg.Leader())
 }

@@ -21,11 +21,11 @@ func newNodeWithRails(rails int) *Node {
 		if s == 2 {
 			seat.Rails = make([]rules.Endpoint, 1)
 		}
-		r.Seats = append(r.Seats, seat)
+		r.Entries = append(r.Entries, seat)
 	}
 	n.Rosters = []member.HeldRoster{member.NewHeldRoster(r)}
 	n.ResetLeader(leader.Term{Ballot: rules.NewBallot(1, 1, 0), Roster: r, View: rules.Proposal{New: rules.Of(0, 1, 2)}})
-	n.Reg.State, n.Reg.Accepted.Roster, n.Reg.BeatBallot = rules.RegisterMember, r.Version(), rules.NewBallot(1, 1, 1)
+	n.Reg.State, n.Reg.Accepted.Roster, n.Reg.HeartbeatBallot = rules.RegisterMember, r.Version(), rules.NewBallot(1, 1, 1)
 	n.Tally = &rules.Tally{Asking: rules.Asking{Ballot: n.Leader.Ballot()}}
 	return n
 }
@@ -75,15 +75,15 @@ func TestLeaderReportsLostRails(t *testing.T) {
 func TestFollowerReportsLostRails(t *testing.T) {
 	n := newNodeWithRails(2)
 	n.Role = member.Follower
-	n.Reg.BeatRound, n.Reg.BeatRails = 30, [rules.RailsMax]uint64{30, 25}
+	n.Reg.HeartbeatRound, n.Reg.HeartbeatRails = 30, [rules.RailsMax]uint64{30, 25}
 	if e := n.railEventsAt(10 * time.Second); !isRailEvent(e, protocol.EventRailLost, 1, "b") {
 		t.Fatalf("wrong events after five rounds without rail 1: %+v", e)
 	}
-	n.Reg.BeatRound, n.Reg.BeatRails = 50, [rules.RailsMax]uint64{50, 49}
+	n.Reg.HeartbeatRound, n.Reg.HeartbeatRails = 50, [rules.RailsMax]uint64{50, 49}
 	if e := n.railEventsAt(12 * time.Second); !isRailEvent(e, protocol.EventRailBack, 1, "b") {
 		t.Fatalf("wrong events after rail 1 returned: %+v", e)
 	}
-	n.Reg.BeatBallot, n.Reg.BeatRails = rules.NewBallot(1, 2, 2), [rules.RailsMax]uint64{50, 0}
+	n.Reg.HeartbeatBallot, n.Reg.HeartbeatRails = rules.NewBallot(1, 2, 2), [rules.RailsMax]uint64{50, 0}
 	if e := n.railEventsAt(14 * time.Second); e != nil {
 		t.Fatalf("unexpected events under a leader that has no rail 1: %+v", e)
 	}
@@ -118,14 +118,14 @@ func TestNewBallotRestoresNoDeadRail(t *testing.T) {
 		n := newNodeWithRails(2)
 		n.Role = role
 		check := func(round, onSecondRail uint64) []protocol.Event {
-			n.Reg.BeatRound, n.Reg.BeatRails = round, [rules.RailsMax]uint64{round, onSecondRail}
-			n.Tally.Heard[1] = rules.Heard{Round: round, Rails: n.Reg.BeatRails}
+			n.Reg.HeartbeatRound, n.Reg.HeartbeatRails = round, [rules.RailsMax]uint64{round, onSecondRail}
+			n.Tally.Heard[1] = rules.Heard{Round: round, Rails: n.Reg.HeartbeatRails}
 			return n.railEventsAt(n.Now.Since(0) + railCheckInterval)
 		}
 		if e := check(30, 10); !isRailEvent(e, protocol.EventRailLost, 1, "b") {
 			t.Fatalf("%v: wrong events after 20 rounds without rail 1: %+v", role, e)
 		}
-		n.Reg.BeatBallot = rules.NewBallot(1, 2, 1)
+		n.Reg.HeartbeatBallot = rules.NewBallot(1, 2, 1)
 		for round := uint64(3); round < 10; round++ {
 			if e := check(round, reset); e != nil {
 				t.Fatalf("%v: the dead rail causes events in round %d: %+v", role, round, e)

@@ -53,7 +53,7 @@ func (n *Node) HandleUnheard(m *protocol.Message) {
 // HandleVMRequest passes a request about virtual clusters to the scheduler, if this node leads.
 func (n *Node) HandleVMRequest(m *protocol.Message) {
 	if n.Role == member.Leader && m.Instance == n.Reg.Instance {
-		n.Leader.Scheduler().Submit(n.State, m.From, m.Version, m.Epoch, m.Order)
+		n.Leader.Scheduler().Submit(n.State, m.From, m.Version, m.Epoch, m.Command)
 	}
 }
 

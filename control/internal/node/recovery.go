@@ -44,7 +44,7 @@ func (n *Node) HandleReform(m *protocol.Message) {
 		}
 		members, seq := rules.Of(n.Reg.Slot), max(m.Epoch, n.Reg.Accepted.Seq, n.Reg.Committed.Seq)
 		isRetry := n.Reg.Accepted.Ballot.Generation() > n.Reg.Committed.Ballot.Generation()
-		for _, o := range m.Roster.Seats {
+		for _, o := range m.Roster.Entries {
 			// A roster still names the nodes that were removed, and they must not return (G4).
 			if entry := r.Held(&o.Peer); !isRetry && n.Reg.Accepted.New.Has(o.Slot) && entry != nil && entry.Slot == o.Slot {
 				members.Set(o.Slot)
@@ -69,7 +69,7 @@ func (n *Node) startRecovery() {
 	switch {
 	case n.Reg.State != rules.RegisterMember || !n.Place.Votes():
 		n.Emit(protocol.Event{Kind: protocol.EventRefused, Why: "this node is not a voter; run the command on a node that has a seat"})
-	case n.Role == member.Leader || n.Now.Since(n.Reg.BeatAt) < n.Reg.Calm():
+	case n.Role == member.Leader || n.Now.Since(n.Reg.HeartbeatAt) < n.Reg.Calm():
 		n.Emit(protocol.Event{Kind: protocol.EventRefused, Why: "there is nothing to recover, because the group has a leader"})
 	default:
 		n.candidate.RecoverUntil = n.Now.Add(recoveryTimeout)

@@ -27,7 +27,7 @@ func TestReformIncludesMatchingSurvivors(t *testing.T) {
 	}
 	n.Role, n.Reg.Committed.Ballot = member.Follower, old
 	with := (&rules.Roster{}).With(rules.Entry{Slot: 1, Peer: fixture.Peer("b", 101)}).With(rules.Entry{Slot: 2, Peer: fixture.Peer("c", 999)})
-	m := &protocol.Message{Kind: protocol.MessageDecree, Instance: 2, Version: 2, Epoch: 11, Roster: with}
+	m := &protocol.Message{Kind: protocol.MessageReform, Instance: 2, Version: 2, Epoch: 11, Roster: with}
 	n.HandleReform(m)
 	if n.Role != member.Leader || n.Leader.Ballot() != rules.NewBallot(2, 1, 0) {
 		t.Fatalf("the node is a %s with ballot %v", n.Role, n.Leader.Ballot())
@@ -42,7 +42,7 @@ func TestReformIncludesMatchingSurvivors(t *testing.T) {
 		t.Error("a repeated request re-formed the group again")
 	}
 	for _, wrong := range []*protocol.Message{
-		{Kind: protocol.MessageDecree, Instance: 2, Version: 1, Roster: with}, {Kind: protocol.MessageDecree, Instance: 3, Version: 5, Roster: with},
+		{Kind: protocol.MessageReform, Instance: 2, Version: 1, Roster: with}, {Kind: protocol.MessageReform, Instance: 3, Version: 5, Roster: with},
 	} {
 		if n.HandleReform(wrong); n.Leader.Ballot() != before {
 			t.Errorf("the node accepted the invalid request %+v", wrong)
@@ -54,7 +54,7 @@ func TestReformIncludesMatchingSurvivors(t *testing.T) {
 func TestReformCreatesNewGroup(t *testing.T) {
 	n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}, Group: 4})
 	n.Reg.Incarnation = 77
-	n.HandleReform(&protocol.Message{Kind: protocol.MessageDecree, Instance: 2, Version: 1, Roster: &rules.Roster{}})
+	n.HandleReform(&protocol.Message{Kind: protocol.MessageReform, Instance: 2, Version: 1, Roster: &rules.Roster{}})
 	if n.Role != member.Leader || n.Reg.Group != 4 || n.Reg.Instance != 2 ||
 		n.Leader.Proposal().Seq != 1 || n.Leader.Proposal().New != rules.Of(0) {
 		t.Errorf("the node is a %s with view %+v", n.Role, n.Leader.Proposal())
@@ -67,7 +67,7 @@ func TestReformCreatesNewGroup(t *testing.T) {
 func TestNewInstanceDiscardsGroupStates(t *testing.T) {
 	for what, enter := range map[string]func(n *Node){
 		"the node learns of the next instance": func(*Node) {},
-		"the node gets a seat":                 func(n *Node) { n.Command(rules.Command{Kind: rules.CommandJoin, Instance: 2}) },
+		"the node gets a seat":                 func(n *Node) { n.Operate(rules.Operation{Kind: rules.OperationJoin, Instance: 2}) },
 		"the node starts with a seat": func(n *Node) {
 			n.Step(n.Now, protocol.Input{Register: &rules.Register{State: rules.RegisterMember, Instance: 2}, Tally: new(rules.Tally)})
 		},
@@ -91,7 +91,7 @@ func TestNewInstanceDiscardsGroupStates(t *testing.T) {
 func TestVotesMustDenyOldViewsAQuorum(t *testing.T) {
 	n := afterRemovalOfE("a", 0)
 	n.Record.Instance = 1
-	n.Founder.NoteState(n.Now, &protocol.Message{From: rules.Peer{Name: "b"}, State: &record.FoundState{Record: n.Record.InstanceRecord}})
+	n.Founder.NoteState(n.Now, &protocol.Message{From: rules.Peer{Name: "b"}, State: &record.BootstrapState{Record: n.Record.InstanceRecord}})
 	list := func(names string) (l []record.Voter) {
 		for _, name := range names {
 			l = append(l, record.Voter{Name: string(name)})
@@ -112,7 +112,7 @@ func TestVotesMustDenyOldViewsAQuorum(t *testing.T) {
 	} {
 		known := record.InstanceRecord{Instance: 1, Epoch: 6, Voters: list(c.view), Anchor: list(c.anchor)}
 		if c.proposed != "" {
-			known.Votes = []record.FoundVote{{Instance: 2, Proposer: "c", Voters: list(c.proposed)}}
+			known.Votes = []record.BootstrapVote{{Instance: 2, Proposer: "c", Voters: list(c.proposed)}}
 		}
 		votes := func(name string) bool {
 			for _, v := range list(c.votes) {
@@ -133,7 +133,7 @@ func TestVotesMustDenyOldViewsAQuorum(t *testing.T) {
 func TestFounderThatLeftVotesOnlyForRestart(t *testing.T) {
 	for _, restarts := range []bool{true, false} {
 		n := afterRemovalOfE("a", 0)
-		n.Founder.NoteState(n.Now, &protocol.Message{From: rules.Peer{Name: "b"}, State: &record.FoundState{Left: true}})
+		n.Founder.NoteState(n.Now, &protocol.Message{From: rules.Peer{Name: "b"}, State: &record.BootstrapState{Left: true}})
 		n.Founder.Restarts = restarts
 		if got := n.Founder.Suffices(n.ForBootstrap(), &record.InstanceRecord{}, func(name string) bool { return name != "c" }); got != restarts {
 			t.Errorf("restart %v: founder b has left, and the votes of a and b suffice: %v", restarts, got)
@@ -220,7 +220,7 @@ func TestLaterInstanceWins(t *testing.T) {
 		n := newVoter(protocol.Config{Self: rules.Peer{Name: "a"}})
 		n.Role, n.Reg.Instance, n.Reg.State = c.role, 2, rules.RegisterMember
 		n.HandleBootstrapState(&protocol.Message{
-			Kind: protocol.MessageState, From: fixture.Peer("x", 9), State: &record.FoundState{Register: c.heard},
+			Kind: protocol.MessageState, From: fixture.Peer("x", 9), State: &record.BootstrapState{Register: c.heard},
 		})
 		gone := n.Role == member.Absent
 		replies := len(n.Out.Messages) == 1 && n.Out.Messages[0].To == "x:7746" && n.Out.Messages[0].Message.State.Register == 2
@@ -250,9 +250,9 @@ func TestProposerOfRestartKeepsItsSlot(t *testing.T) {
 		Instance: 1, Generation: 2, Epoch: record.FirstEpoch(2), Settled: true, Voters: []record.Voter{{Name: "b"}, {Name: "c"}},
 	}
 	for end := n.Now.Add(time.Minute); n.Founder.Roster == nil && n.Now.Before(end); n.Now = n.Now.Add(n.Cfg.Interval) {
-		n.Founder.NoteState(n.Now, &protocol.Message{From: fixture.Peer("c", 7), State: &record.FoundState{Record: later}})
+		n.Founder.NoteState(n.Now, &protocol.Message{From: fixture.Peer("c", 7), State: &record.BootstrapState{Record: later}})
 		n.Founder.NoteState(n.Now, &protocol.Message{
-			From: fixture.Peer("b", 8), State: &record.FoundState{Register: 1, Lost: true, Record: later},
+			From: fixture.Peer("b", 8), State: &record.BootstrapState{Register: 1, Lost: true, Record: later},
 			Standing: &protocol.Standing{Slot: 0, Ballot: rules.NewBallot(2, 1, 0), Seq: later.Epoch},
 		})
 		n.Founder.Poll(n.ForBootstrap())
@@ -266,10 +266,10 @@ func TestProposerOfRestartKeepsItsSlot(t *testing.T) {
 // proposed. They would never end, so the node would never count its leader as lost.
 func TestUndecidedFirstViewIsNotAdopted(t *testing.T) {
 	n := afterRemovalOfE("a", 0)
-	n.Role, n.Reg.State, n.Reg.BeatBallot = member.Absent, rules.RegisterJoining, n.Reg.Promised
-	n.Out.Commands = nil
+	n.Role, n.Reg.State, n.Reg.HeartbeatBallot = member.Absent, rules.RegisterJoining, n.Reg.Promised
+	n.Out.Operations = nil
 	n.adoptRegister()
-	if c := n.Out.Commands; len(c) != 1 || c[0].Kind != rules.CommandAsk || c[0].Ballot != 0 {
+	if c := n.Out.Operations; len(c) != 1 || c[0].Kind != rules.OperationAsk || c[0].Ballot != 0 {
 		t.Errorf("the heartbeats continue; the commands are %+v", c)
 	}
 }
@@ -277,7 +277,7 @@ func TestUndecidedFirstViewIsNotAdopted(t *testing.T) {
 // TestRecordOfLaterInstanceEndsRegister checks that a record is enough to show that this node's instance has ended.
 func TestRecordOfLaterInstanceEndsRegister(t *testing.T) {
 	n := afterRemovalOfE("b", 1)
-	later := record.FoundState{Record: record.InstanceRecord{Instance: 2}}
+	later := record.BootstrapState{Record: record.InstanceRecord{Instance: 2}}
 	n.HandleBootstrapState(&protocol.Message{Kind: protocol.MessageState, From: fixture.Peer("c", 9), State: &later})
 	if n.Reg.Serves() {
 		t.Error("the node keeps its register")
@@ -290,7 +290,7 @@ func TestRestartedDaemonDoesNotLeadAnotherGeneration(t *testing.T) {
 	for generation, want := range map[uint16]member.Role{1: member.Candidate, 2: member.Follower} {
 		n := afterRemovalOfE("b", 1)
 		n.Reg.Promised = rules.NewBallot(generation, 7, n.Reg.Slot)
-		n.Reg.BeatBallot = n.Reg.Promised
+		n.Reg.HeartbeatBallot = n.Reg.Promised
 		if n.adoptRegister(); n.Role != want {
 			t.Errorf("after heartbeats of generation %d, the node is a %v, want a %v", generation, n.Role, want)
 		}
@@ -306,7 +306,7 @@ func reformWith(generation uint16) rules.Bitmap {
 	n.Role, n.Reg.State, n.Reg.Instance, n.Reg.Incarnation = member.Follower, rules.RegisterMember, 2, 100
 	n.Reg.Promised, n.Reg.Accepted = old, rules.Proposal{Ballot: old, Seq: 9, Roster: r.Version(), New: rules.Of(0, 1)}
 	n.Reg.Committed.Ballot = rules.NewBallot(1, 7, 1)
-	n.HandleReform(&protocol.Message{Kind: protocol.MessageDecree, Instance: 2, Version: 3, Epoch: 9, Roster: r})
+	n.HandleReform(&protocol.Message{Kind: protocol.MessageReform, Instance: 2, Version: 3, Epoch: 9, Roster: r})
 	return n.Leader.Proposal().New
 }
 

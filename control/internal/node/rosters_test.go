@@ -17,15 +17,15 @@ import (
 func TestRemovedNodeSuppliesRoster(t *testing.T) {
 	r := fixture.Roster("a", "b")
 	n := New(protocol.Config{
-		Cluster: "c", Self: r.Seats[0].Peer, Founders: []string{"a", "b"}, Rosters: []*rules.Roster{r},
+		Cluster: "c", Self: r.Entries[0].Peer, Founders: []string{"a", "b"}, Rosters: []*rules.Roster{r},
 		Record: record.InstanceRecord{Instance: 4},
 	})
 	for instance := uint32(3); instance <= 4; instance++ {
 		out := n.Step(1, protocol.Input{Register: &rules.Register{Incarnation: 7}, Tally: new(rules.Tally), Message: &protocol.Message{
-			Kind: protocol.MessageFetch, Cluster: "c", Instance: instance, Version: r.Version(), From: r.Seats[1].Peer,
+			Kind: protocol.MessageFetch, Cluster: "c", Instance: instance, Version: r.Version(), From: r.Entries[1].Peer,
 		}})
 		given := slices.ContainsFunc(out.Messages, func(l protocol.Envelope) bool {
-			return l.To == r.Seats[1].RPC && l.Message.Kind == protocol.MessageRoster && l.Message.Instance == 4 && l.Message.Validate() == nil
+			return l.To == r.Entries[1].RPC && l.Message.Kind == protocol.MessageRoster && l.Message.Instance == 4 && l.Message.Validate() == nil
 		})
 		if given != (instance == 4) {
 			t.Errorf("asked for a roster of instance %d, the node supplied it: %v", instance, given)

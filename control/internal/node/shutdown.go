@@ -33,7 +33,7 @@ func (n *Node) shutdown(forced bool, notify func(name string) bool) {
 	if forced {
 		m.Version = protocol.Forced
 	}
-	for _, e := range n.NewestRoster().Seats {
+	for _, e := range n.NewestRoster().Entries {
 		if notify(e.Name) {
 			n.SendMessage(e.RPC, m)
 		}
@@ -61,7 +61,7 @@ func (n *Node) countShutdown(instance uint32, name string) {
 		return
 	}
 	c.names = append(c.names, name)
-	mayContinue := func(v record.FoundVote) bool {
+	mayContinue := func(v record.BootstrapVote) bool {
 		return !record.IsQuorum(&v, func(name string) bool { return slices.Contains(c.names, name) })
 	}
 	if r.Closed = !slices.ContainsFunc(record.PossiblyRunning(&r.InstanceRecord, 0), mayContinue); r.Closed {

@@ -25,7 +25,7 @@ func (n *Node) Status(now rules.Time, r *rules.Register) protocol.Status {
 	if len(n.Rosters) > 0 {
 		s.Roster = n.Rosters[0].Roster
 	}
-	if r.State == rules.RegisterMember && r.BeatBallot != 0 {
+	if r.State == rules.RegisterMember && r.HeartbeatBallot != 0 {
 		s.Leader, s.LeaderRPC = n.NameOf(r.Leader()), n.AddressAt(r.Leader())
 		s.LostRails = n.rails.last()
 	}
@@ -71,9 +71,9 @@ func (n *Node) awaiting(now rules.Time, r *rules.Register) awaiting.Reason {
 			"; if the missing voters are lost permanently, " + n.remedyForLostVoters())
 	case n.Role == member.Candidate, n.candidate.HasLostQuorum(r):
 		return awaiting.Quorum.Reason("a quorum: there is no leader, and too few members answer" + n.silentVoters())
-	case lacksRoster, !r.Leased(now) && r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
+	case lacksRoster, !r.Leased(now) && r.Heard.Has(r.Slot) && now.Since(r.HeartbeatAt) < 2*r.Interval():
 		return awaiting.Roster.Reason("the roster of its group's latest view")
-	case !r.Valid(now) && !r.Heard.Empty() && !r.Heard.Has(r.Slot) && now.Since(r.BeatAt) < 2*r.Interval():
+	case !r.Valid(now) && !r.Heard.Empty() && !r.Heard.Has(r.Slot) && now.Since(r.HeartbeatAt) < 2*r.Interval():
 		return awaiting.HeartbeatReplies.Reason(
 			"its leader to count its heartbeat replies: they arrive too late, or the daemon was unresponsive for too long")
 	case !r.Valid(now):
@@ -106,5 +106,5 @@ func (n *Node) isLeaderless(r *rules.Register) bool {
 	if r.State == rules.RegisterVacant {
 		return n.Role == member.Absent
 	}
-	return r.Serves() && n.Now.Since(max(r.BeatAt, n.Since)) > r.LostAfter()
+	return r.Serves() && n.Now.Since(max(r.HeartbeatAt, n.Since)) > r.LostAfter()
 }

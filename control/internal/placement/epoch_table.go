@@ -20,7 +20,7 @@ type EpochTable struct {
 
 // Find makes t the table with the given hash. It uses the received encoding if that matches, and otherwise searches
 // the held rosters. It returns false if the table is not available.
-func (t *EpochTable) Find(contents protocol.Contents, hash uint64, encoded []byte, held []member.HeldRoster) bool {
+func (t *EpochTable) Find(codec protocol.GroupStateCodec, hash uint64, encoded []byte, held []member.HeldRoster) bool {
 	if t.hash == hash || hash == 0 {
 		return true
 	}
@@ -35,7 +35,7 @@ func (t *EpochTable) Find(contents protocol.Contents, hash uint64, encoded []byt
 		return false
 	}
 	parse := virtual.Parse
-	if shared, ok := contents.(protocol.Tables); ok {
+	if shared, ok := codec.(protocol.Tables); ok {
 		parse = shared.Table
 	}
 	parsed, err := parse(encoded)
@@ -47,8 +47,8 @@ func (t *EpochTable) Find(contents protocol.Contents, hash uint64, encoded []byt
 }
 
 // Runs returns the placement of the VMs in the epoch whose state is g.
-func (t *EpochTable) Runs(contents protocol.Contents, g *view.Group) *virtual.Table {
-	if shared, ok := contents.(protocol.Tables); ok {
+func (t *EpochTable) Runs(codec protocol.GroupStateCodec, g *view.Group) *virtual.Table {
+	if shared, ok := codec.(protocol.Tables); ok {
 		return shared.Runs(t.Table, g)
 	}
 	return RunsIn(t.Table, g)

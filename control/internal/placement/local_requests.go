@@ -13,7 +13,7 @@ import (
 
 // LocalRequest is a request about virtual clusters that was submitted on this host and awaits the root's answer.
 type LocalRequest struct {
-	protocol.VirtualOrder
+	protocol.VirtualCommand
 	// Deadline is when the node gives up, and RetryAt is when it sends the request again.
 	Deadline, RetryAt rules.Time
 	// SentEpoch is the epoch that this host had installed when it last sent the request.

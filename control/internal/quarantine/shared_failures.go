@@ -46,9 +46,9 @@ func (s *sharedFailures) watchHeartbeats(n *member.State) (earlier string) {
 	// A leader receives its own heartbeats, so it notices an interruption by the end of its lease. Its
 	// tally wakes it in every round that lacks witnesses.
 	unanswered := r.Leader() == r.Slot && r.LeaseUntil != 0 && !r.Leased(n.Now)
-	silent := r.BeatAt != 0 && (unanswered || n.Now.Since(r.BeatAt) >= r.SilentAfter())
+	silent := r.HeartbeatAt != 0 && (unanswered || n.Now.Since(r.HeartbeatAt) >= r.SilentAfter())
 	if silent && !i.ongoing && !i.isRecent(n) {
-		*i = interruption{leader: n.NameOf(r.Leader()), began: r.BeatAt}
+		*i = interruption{leader: n.NameOf(r.Leader()), began: r.HeartbeatAt}
 	}
 	if silent || i.ongoing {
 		i.until, i.ongoing = n.Now, silent

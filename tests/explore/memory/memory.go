@@ -378,8 +378,8 @@ func (h *Hash) Roster(r *rules.Roster) {
 		h.Word(0)
 		return
 	}
-	for i := range r.Seats {
-		s := &r.Seats[i]
+	for i := range r.Entries {
+		s := &r.Entries[i]
 		h.Word(uint64(s.Slot)<<48 | s.Incarnation)
 		if s.Below != 0 {
 			h.Word(uint64(s.Below))

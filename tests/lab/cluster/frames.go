@@ -190,11 +190,11 @@ func quorumRound(frames []*rules.Frame, seq uint64) (round uint64) {
 }
 
 func proposes(m *rules.Frame, seq uint64) bool {
-	return m.Kind == rules.KindBeat && m.Ask.Seq == seq && m.Ask.Committed < seq
+	return m.Kind == rules.KindHeartbeat && m.Ask.Seq == seq && m.Ask.Committed < seq
 }
 
 func votes(m *rules.Frame, seq uint64) bool {
-	return m.Kind == rules.KindEcho && m.Reply.Accepted.Ballot == m.Ballot && m.Reply.Accepted.Seq == seq
+	return m.Kind == rules.KindReply && m.Reply.Accepted.Ballot == m.Ballot && m.Reply.Accepted.Seq == seq
 }
 
 // String lists the numbers of frames.

@@ -14,12 +14,12 @@ func TestExchangeCountsRounds(t *testing.T) {
 	frame := func(m rules.Frame) []CapturedFrame { return []CapturedFrame{{Frame: m}} }
 	beat := func(round, seq, committed uint64) []CapturedFrame {
 		ask := rules.Ask{Seq: seq, Committed: committed, New: rules.Of(0, 1, 2, 3), Old: rules.Of(0, 1, 2, 3, 4)}
-		return frame(rules.Frame{Kind: rules.KindBeat, Ballot: ballot, Round: round, Ask: ask})
+		return frame(rules.Frame{Kind: rules.KindHeartbeat, Ballot: ballot, Round: round, Ask: ask})
 	}
 	echoes := func(round, seq uint64, from ...uint16) (all []CapturedFrame) {
 		for _, slot := range from {
 			reply := rules.Reply{Accepted: rules.Proposal{Ballot: ballot, Seq: seq}}
-			all = append(all, frame(rules.Frame{Kind: rules.KindEcho, Ballot: ballot, Round: round, From: slot, Reply: reply})...)
+			all = append(all, frame(rules.Frame{Kind: rules.KindReply, Ballot: ballot, Round: round, From: slot, Reply: reply})...)
 		}
 		return all
 	}
@@ -43,7 +43,7 @@ func TestExchangeCountsRounds(t *testing.T) {
 			Exchange{Rounds: 2, Heartbeats: 2, Replies: 3},
 		},
 		"heartbeat of another ballot": {
-			slices.Concat(frame(rules.Frame{Kind: rules.KindBeat, Ballot: rules.NewBallot(0, 1, 4), Round: 2, Ask: rules.Ask{Seq: 8}}),
+			slices.Concat(frame(rules.Frame{Kind: rules.KindHeartbeat, Ballot: rules.NewBallot(0, 1, 4), Round: 2, Ask: rules.Ask{Seq: 8}}),
 				beat(4, 8, 7), echoes(4, 8, 1, 2)),
 			Exchange{Rounds: 1, Heartbeats: 1, Replies: 2},
 		},

@@ -42,7 +42,7 @@ type Options struct {
 	Transport string `json:"transport"`
 	// FoundWait is the daemons' found_wait setting. See defaultFoundWait.
 	FoundWait  time.Duration `json:"found_wait_ns"`
-	AgentGrace time.Duration `json:"agent_grace_ns"` // AgentGrace is the daemons' agent_grace setting.
+	AgentGrace time.Duration `json:"agent_grace_ns"` // DaemonGrace is the daemons' agent_grace setting.
 	// Quarantine is the number of removals after which a node is quarantined.
 	Quarantine int  `json:"quarantine"`
 	IPv6       bool `json:"ipv6"` // IPv6 makes the nodes send frames over IPv6.

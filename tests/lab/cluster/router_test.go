@@ -57,25 +57,25 @@ func TestNativeXDPAnswersAcrossTheRouter(t *testing.T) {
 				must.Do(t, err)
 				defer planes[i].Close()
 				r := snapshot(planes[i])
-				roster.Seats = append(roster.Seats, rules.Entry{Slot: uint16(i), Peer: rules.Peer{
+				roster.Entries = append(roster.Entries, rules.Entry{Slot: uint16(i), Peer: rules.Peer{
 					Name: n.Name, Incarnation: r.Incarnation, RPC: "x:1", Rails: at,
 				}})
 			}
 			cluster := wire.ClusterID("test")
 			for i, p := range planes {
-				for _, command := range []rules.Command{
-					{Kind: rules.CommandJoin, Cluster: cluster, Instance: 1, Slot: uint16(i)},
-					{Kind: rules.CommandHold, Rosters: [rules.HeldRosters]uint64{roster.Version()}},
+				for _, operation := range []rules.Operation{
+					{Kind: rules.OperationJoin, Cluster: cluster, Instance: 1, Slot: uint16(i)},
+					{Kind: rules.OperationHold, Rosters: [rules.HeldRosters]uint64{roster.Version()}},
 				} {
-					must.Do(t, p.Apply(command))
+					must.Do(t, p.Apply(operation))
 				}
 				must.Do(t, p.Name(0, roster))
 			}
 			both, ballot := rules.Of(0, 1), rules.NewBallot(0, 1, 0)
 			leader := planes[0]
-			beat := rules.Command{
-				Kind: rules.CommandBeat, Now: 1, Ballot: ballot, Seq: 1, New: both, Old: both, WindowNS: uint64(time.Second),
-				Beats: rules.Beats{
+			beat := rules.Operation{
+				Kind: rules.OperationHeartbeat, Now: 1, Ballot: ballot, Seq: 1, New: both, Old: both, WindowNS: uint64(time.Second),
+				Heartbeats: rules.Heartbeats{
 					Digest: 77, Roster: roster.Version(), GraceNS: 1 << 62, IntervalUS: 10_000, Rounds: 5, LeaseUS: 35_000, Key: keys.First,
 				},
 			}

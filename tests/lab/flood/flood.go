@@ -123,7 +123,7 @@ func packets(ctx context.Context, c *cluster.Cluster, kind string) (all [][]byte
 	}
 	for i := range seen {
 		f := seen[i].Frame
-		if kind == "replayed" && f.Kind != rules.KindBeat && f.Kind != rules.KindEcho {
+		if kind == "replayed" && f.Kind != rules.KindHeartbeat && f.Kind != rules.KindReply {
 			continue // Nodes answer probes and prepares regardless of their age.
 		}
 		if kind == "foreign" {

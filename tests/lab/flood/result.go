@@ -47,7 +47,7 @@ func (r *Result) Missing() uint64 {
 		counted = r.Counted[rules.ReasonBadCluster.String()]
 	case "replayed":
 		// A replayed heartbeat of the current round is answered again, which is harmless.
-		counted = r.Refused() + r.Counted[rules.ReasonBeatRepeated.String()]
+		counted = r.Refused() + r.Counted[rules.ReasonHeartbeatRepeated.String()]
 	}
 	return r.Sent - min(r.Sent, counted+r.Dropped)
 }

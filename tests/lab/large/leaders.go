@@ -49,7 +49,7 @@ func favorLeaders(ctx context.Context, c *cluster.Cluster, started <-chan *clust
 func leads(registers *ebpf.Map) bool {
 	for level := range uint8(2) {
 		var r rules.Register
-		if registers.Lookup(uint32(rules.SeatAt(level)), plane.BytesOf(&r)) == nil && r.BeatBallot != 0 && r.Leader() == r.Slot {
+		if registers.Lookup(uint32(rules.SeatAt(level)), plane.BytesOf(&r)) == nil && r.HeartbeatBallot != 0 && r.Leader() == r.Slot {
 			return true
 		}
 	}

@@ -56,7 +56,7 @@ func (n *simulatedNode) open(ctx context.Context, cfg protocol.HostConfig, at ne
 	}
 
 	for place := range rules.Place(rules.Places) {
-		keys := c.keys.Command(place)
+		keys := c.keys.Operation(place)
 		n.registers[place].Incarnation = rand.Uint64() | 1
 		n.registers[place].Apply(&keys)
 	}

@@ -18,7 +18,7 @@ func blackouts(seed uint64) sim.Options {
 	o.Contacts, o.Rails = o.Hosts, 1
 	o.Interval, o.Rounds, o.FoundWait = 100*time.Millisecond, 5, time.Second
 	o.JoinWindow, o.Latency, o.Jitter = o.Interval, time.Millisecond, time.Millisecond
-	o.MessageDelay, o.StepDelay, o.BeatDelay = time.Duration(1+r.IntN(int(o.Interval/4))), time.Millisecond, time.Millisecond
+	o.MessageDelay, o.StepDelay, o.HeartbeatDelay = time.Duration(1+r.IntN(int(o.Interval/4))), time.Millisecond, time.Millisecond
 	o.Disk = time.Duration(r.IntN(2) * r.IntN(int(2*time.Second)))
 	clear(o.Faults[:])
 	for name, weight := range map[string]float64{"crash": 2, "boot": 1, "blackout": 1, "split": 1, "isolate": 1, "heal": 1.5} {

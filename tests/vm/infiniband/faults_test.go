@@ -192,13 +192,13 @@ func (r *rig) breakDirectPath(t *testing.T) {
 	wrong := &netlink.Neigh{IP: address(r.node(t, member)).AsSlice(), State: netlink.NUD_PERMANENT}
 	wrong.LinkIndex = r.device(t, leader).Index
 	wrong.HardwareAddr = append(net.HardwareAddr{0, 0, 0xff, 0xff}, r.device(t, member).HardwareAddr[4:]...)
-	before := r.count(t, leader, rules.ReasonRelayedEcho)
+	before := r.count(t, leader, rules.ReasonRelayedReply)
 	r.keepsMembers(t, func() {
 		must.Do(t, r.Network().Inside(leader, func() error { return netlink.NeighSet(wrong) }))
 		time.Sleep(outage)
 		must.Do(t, r.Network().Inside(leader, func() error { return netlink.NeighDel(wrong) }))
 	})
-	if r.count(t, leader, rules.ReasonRelayedEcho) == before {
+	if r.count(t, leader, rules.ReasonRelayedReply) == before {
 		t.Error("the leader received no relayed reply")
 	}
 }

@@ -32,10 +32,10 @@ type Checker struct {
 	Fail  func(guarantee, format string, args ...any)
 	Trace func(host int, format string, args ...any)
 
-	Refused string // Refused is the reason for the most recent order that failed.
+	Refused string // Refused is the reason for the most recent command that failed.
 
-	LocalDisks bool // LocalDisks is set if the hosts share no disks. OrderAny then requests no live migration.
-	// ReportsDisks makes the hosts report their local disks, and OrderAny mark every second cluster as disposable.
+	LocalDisks bool // LocalDisks is set if the hosts share no disks. SubmitAny then requests no live migration.
+	// ReportsDisks makes the hosts report their local disks, and SubmitAny mark every second cluster as disposable.
 	ReportsDisks bool
 
 	Spared []string // Spared names the hosts that no fault will hit, and whose guests must therefore continue.
@@ -47,9 +47,9 @@ type Checker struct {
 
 	hosts     []*Host
 	record    Record
-	clusterOf map[uint64]string // clusterOf maps the number of each order to the cluster that it is about.
+	clusterOf map[uint64]string // clusterOf maps the number of each command to the cluster that it is about.
 	ids       uint64
-	created   int // created counts the clusters that OrderAny has requested.
+	created   int // created counts the clusters that SubmitAny has requested.
 
 	newest        Epoch              // newest is the epoch from which guests was taken.
 	guests        map[vmKey]guest    // guests holds the VMs that run on the spared hosts.
@@ -62,9 +62,9 @@ type Checker struct {
 type Host struct {
 	ID   int
 	Name string
-	// HasDaemon reports whether the host has a running daemon that accepts orders.
+	// HasDaemon reports whether the host has a running daemon that accepts commands.
 	HasDaemon func() bool
-	Submit    func(protocol.VirtualOrder) // Submit passes an order to that daemon.
+	Submit    func(protocol.VirtualCommand) // Submit passes a command to that daemon.
 	// Register returns the host's level-0 register and its current time. The register is nil if the host is powered off.
 	Register func() (*rules.Register, rules.Time)
 
@@ -115,22 +115,22 @@ func (ck *Checker) Placed(h *Host, k Epoch, groups []*view.Group, table *virtual
 			switch {
 			case m.Host != h.Name:
 			case m.Stopped:
-				ck.Order(h, c.Name, virtual.Order{Kind: virtual.OrderRelease, Names: c.MachineName(m), Host: h.Name, Version: table.Version})
+				ck.SubmitCommand(h, c.Name, virtual.Command{Kind: virtual.CommandRelease, Names: c.MachineName(m), Host: h.Name, Version: table.Version})
 			case ck.reportsDisk(table, c, m):
 				ck.reportDisk(h, table, c, m)
 			case ck.created > 0 && m.ID%4 == 0: // In runs with random orders, some VMs fail on every host.
-				ck.Order(h, c.Name, virtual.Order{Kind: virtual.OrderFail, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
+				ck.SubmitCommand(h, c.Name, virtual.Command{Kind: virtual.CommandFail, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
 			case m.Moving && ck.created > 0 && m.Since%3 == 0 && h.transferred[m.ID] != m.Since: // Some migrations fail.
-				ck.Order(h, c.Name, virtual.Order{Kind: virtual.OrderStay, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
+				ck.SubmitCommand(h, c.Name, virtual.Command{Kind: virtual.CommandStay, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
 			case m.Moving:
 				h.transferred[m.ID] = m.Since
 				ck.record.addDisk(keyOf(table, c, m), m.Next)
-				ck.Order(h, c.Name, virtual.Order{Kind: virtual.OrderMoved, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
+				ck.SubmitCommand(h, c.Name, virtual.Command{Kind: virtual.CommandMoved, Names: c.MachineName(m), Host: h.Name, Version: m.Since})
 			// Some VMs are never reported as running, as if their host left before they started.
 			case m.Disk != "" && m.ID%3 != 0:
 				ck.record.addDisk(keyOf(table, c, m), h.Name)
-				ck.Order(h, c.Name, virtual.Order{
-					Kind: virtual.OrderRun, Names: c.MachineName(m), Host: h.Name, Version: table.Home(h.Name).Incarnation,
+				ck.SubmitCommand(h, c.Name, virtual.Command{
+					Kind: virtual.CommandRun, Names: c.MachineName(m), Host: h.Name, Version: table.Home(h.Name).Incarnation,
 				})
 			}
 		}
@@ -240,16 +240,16 @@ func Describe(t *virtual.Table) string {
 // Fate returns the fate of the named cluster.
 func (ck *Checker) Fate(cluster string) Fate { return ck.record.Fate(cluster) }
 
-// OrderAny submits a random order at a random host.
-func (ck *Checker) OrderAny(r *rand.Rand) {
+// SubmitAny submits a random order at a random host.
+func (ck *Checker) SubmitAny(r *rand.Rand) {
 	h := ck.hosts[r.IntN(len(ck.hosts))]
 	name := "vc" + strings.Repeat("x", r.IntN(ck.created+1))
-	o := virtual.Order{
-		Kind:  []virtual.OrderKind{virtual.OrderStart, virtual.OrderStop, virtual.OrderScale, virtual.OrderDelete}[r.IntN(4)],
+	o := virtual.Command{
+		Kind:  []virtual.CommandKind{virtual.CommandStart, virtual.CommandStop, virtual.CommandScale, virtual.CommandDelete}[r.IntN(4)],
 		Names: name, Count: r.IntN(5),
 	}
 	if ck.created == 0 || ck.created < 12 && r.IntN(2) == 0 {
-		o = virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
+		o = virtual.Command{Kind: virtual.CommandCreate, Spec: &virtual.Spec{
 			Name: "vc" + strings.Repeat("x", ck.created), Count: 1 + r.IntN(4),
 			Image: "/disk.qcow2", CPUs: 1 + r.IntN(2), Memory: 1 << 30, MaxPerHost: r.IntN(3),
 		}}
@@ -261,47 +261,47 @@ func (ck *Checker) OrderAny(r *rand.Rand) {
 	}
 	// Migrate instead. This draws no random number, so that existing seeds keep their runs.
 	if ck.ids%5 == 4 && ck.created > 0 && !ck.LocalDisks {
-		o = virtual.Order{Kind: virtual.OrderMove, Names: name + "1", To: ck.hosts[int(ck.ids)%len(ck.hosts)].Name}
+		o = virtual.Command{Kind: virtual.CommandMove, Names: name + "1", To: ck.hosts[int(ck.ids)%len(ck.hosts)].Name}
 	}
-	ck.Order(h, name, o)
+	ck.SubmitCommand(h, name, o)
 }
 
 // Create submits a command at the host that creates a cluster of small VMs.
 func (ck *Checker) Create(h *Host, name string, count int, hosts string) {
-	ck.Order(h, name, virtual.Order{
-		Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: name, Count: count, Image: "/disk.qcow2", CPUs: 1, Memory: 1 << 30, Hosts: hosts},
+	ck.SubmitCommand(h, name, virtual.Command{
+		Kind: virtual.CommandCreate, Spec: &virtual.Spec{Name: name, Count: count, Image: "/disk.qcow2", CPUs: 1, Memory: 1 << 30, Hosts: hosts},
 	})
 }
 
-// Order submits an order at the host, if its daemon is running.
-func (ck *Checker) Order(h *Host, cluster string, o virtual.Order) {
+// SubmitCommand submits a command at the host, if its daemon is running.
+func (ck *Checker) SubmitCommand(h *Host, cluster string, o virtual.Command) {
 	if !h.HasDaemon() {
 		return
 	}
 	ck.ids++
 	ck.clusterOf[ck.ids] = cluster
-	ck.noteOrder(cluster, &o)
+	ck.noteCommand(cluster, &o)
 	if fateAfter(o.Kind) != Unclear {
 		ck.record.AddCommand(cluster)
 	}
 	ck.Trace(h.ID, "order %d: %s %s%s", ck.ids, o.Kind, cluster, o.Host)
-	h.Submit(protocol.VirtualOrder{ID: ck.ids<<4 | uint64(fateAfter(o.Kind)), Order: &o})
+	h.Submit(protocol.VirtualCommand{ID: ck.ids<<4 | uint64(fateAfter(o.Kind)), Command: &o})
 }
 
 // fateAfter returns the fate that an order of kind k gives its cluster, or Unclear if it neither creates nor deletes
 // one.
-func fateAfter(k virtual.OrderKind) Fate {
+func fateAfter(k virtual.CommandKind) Fate {
 	switch k {
-	case virtual.OrderCreate:
+	case virtual.CommandCreate:
 		return Exists
-	case virtual.OrderDelete:
+	case virtual.CommandDelete:
 		return Deleted
 	}
 	return Unclear
 }
 
-// OrderCompleted records the outcome of an order.
-func (ck *Checker) OrderCompleted(h *Host, o protocol.VirtualOutcome) {
+// CommandCompleted records the outcome of a command.
+func (ck *Checker) CommandCompleted(h *Host, o protocol.VirtualOutcome) {
 	ck.Trace(h.ID, "order %d: %q", o.ID>>4, o.Why)
 	if o.Why != "" {
 		ck.Refused = o.Why

@@ -17,7 +17,7 @@ func (ck *Checker) reportsDisk(t *virtual.Table, c *virtual.Cluster, m *virtual.
 // reportDisk submits a host's report on the first disk of a VM.
 func (ck *Checker) reportDisk(h *Host, t *virtual.Table, c *virtual.Cluster, m *virtual.Machine) {
 	report := &virtual.DiskReport{Identity: t.RecordOf(c, m).Identity, Disk: virtual.Disk{Serial: 1}, Ran: true}
-	ck.Order(h, c.Name, virtual.Order{Kind: virtual.OrderDisk, Names: c.MachineName(m), Host: h.Name, Disk: report})
+	ck.SubmitCommand(h, c.Name, virtual.Command{Kind: virtual.CommandDisk, Names: c.MachineName(m), Host: h.Name, Disk: report})
 }
 
 // checkLocalDisks checks the table of the newest epoch against that of the previous one.

@@ -126,16 +126,16 @@ func (ck *Checker) checkEnded(k Epoch, t *virtual.Table) {
 	}
 }
 
-// noteOrder gives an order a key of its own, as the command line does, and notes whether it may remove VMs or give
+// noteCommand gives a command a key of its own, as the command line does, and notes whether it may remove VMs or give
 // up their disks.
-func (ck *Checker) noteOrder(cluster string, o *virtual.Order) {
-	if o.Kind == virtual.OrderCreate || o.Kind == virtual.OrderScale {
+func (ck *Checker) noteCommand(cluster string, o *virtual.Command) {
+	if o.Kind == virtual.CommandCreate || o.Kind == virtual.CommandScale {
 		o.Key = fmt.Sprint(ck.ids)
 	}
-	if slices.Contains([]virtual.OrderKind{virtual.OrderDelete, virtual.OrderScale, virtual.OrderApply}, o.Kind) {
+	if slices.Contains([]virtual.CommandKind{virtual.CommandDelete, virtual.CommandScale, virtual.CommandApply}, o.Kind) {
 		ck.mayHaveShrunk[cluster] = true
 	}
-	if o.Kind == virtual.OrderAbandon {
+	if o.Kind == virtual.CommandAbandon {
 		ck.abandoned[cluster] = true
 	}
 }

@@ -10,7 +10,7 @@ import (
 // User models an operator who submits one command at a time at one host. It creates a cluster, deletes the cluster as
 // soon as the creation is confirmed, and repeats. The zero value submits no commands.
 type User struct {
-	Orders uint8 // Orders is the number of commands that the user may still submit.
+	Orders uint8 // Commands is the number of commands that the user may still submit.
 	Count  uint8 // Count is the number of VMs in each cluster.
 	Image  bool  // Image is whether the VMs have disks.
 
@@ -23,16 +23,17 @@ type User struct {
 // CanSubmit reports whether the user can submit a command now.
 func (u *User) CanSubmit() bool { return u.Orders > 0 && !u.waiting }
 
-// Order returns the user's next command and the cluster that it is about. Each user must pass a different host number.
-func (u *User) Order(host int) (protocol.VirtualOrder, string) {
+// SubmitCommand returns the user's next command and the cluster that it is about. Each user must pass a different host
+// number.
+func (u *User) SubmitCommand(host int) (protocol.VirtualCommand, string) {
 	u.Orders--
 	u.ids++
 	u.waiting = true
-	o := &virtual.Order{Kind: virtual.OrderDelete}
+	o := &virtual.Command{Kind: virtual.CommandDelete}
 	if !u.exists {
 		u.created++
-		o = &virtual.Order{
-			Kind: virtual.OrderCreate, Key: "key",
+		o = &virtual.Command{
+			Kind: virtual.CommandCreate, Key: "key",
 			Spec: &virtual.Spec{Name: u.cluster(host), Count: int(u.Count), Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30},
 		}
 		if u.Image {
@@ -41,7 +42,7 @@ func (u *User) Order(host int) (protocol.VirtualOrder, string) {
 	} else {
 		o.Names = u.cluster(host)
 	}
-	return protocol.VirtualOrder{ID: uint64(host)<<32 | u.ids, Order: o}, u.cluster(host)
+	return protocol.VirtualCommand{ID: uint64(host)<<32 | u.ids, Command: o}, u.cluster(host)
 }
 
 // cluster returns the name of the user's latest cluster.

@@ -57,9 +57,9 @@ func (s *Source) PartState() part.State {
 type Daemon interface {
 	Health() Health                // Health returns the daemon's current status.
 	Frames() [rules.Reasons]uint64 // Frames returns the data plane's frame counters, by outcome.
-	// Order passes an operator command to the event loop. It returns when the loop has processed the command, or with
+	// Submit passes an operator command to the event loop. It returns when the loop has processed the command, or with
 	// the reason why the command was refused.
-	Order(ctx context.Context, o publish.Order, in protocol.HostInput) error
+	Submit(ctx context.Context, o publish.Order, in protocol.HostInput) error
 	Reload() error // Reload reads the key file again.
 	// SetHTTPWarning reports why the HTTP address cannot be served. An empty string clears the warning.
 	SetHTTPWarning(why string)
@@ -154,6 +154,6 @@ func (i *idle) SetHTTPWarning(why string) { i.httpWarning.Set(why) }
 
 func (*idle) Reload() error { return errIdle }
 
-func (*idle) Order(context.Context, publish.Order, protocol.HostInput) error { return errIdle }
+func (*idle) Submit(context.Context, publish.Order, protocol.HostInput) error { return errIdle }
 
 var errIdle = errors.New("the daemon cannot accept commands yet because it is waiting to start")

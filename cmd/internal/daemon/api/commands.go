@@ -48,17 +48,17 @@ func (s *Source) doHere(ctx context.Context, o publish.Order) error {
 	if err != nil {
 		return err
 	}
-	return s.Daemon.Order(ctx, o, in)
+	return s.Daemon.Submit(ctx, o, in)
 }
 
 // commandInput translates an operator command into input for the protocol. It returns an error if the command does not
 // apply to this node in its current state.
 func (s *Source) commandInput(o publish.Order) (protocol.HostInput, error) {
-	order, isKnown := orders[o.Verb]
+	command, isKnown := orders[o.Verb]
 	if !isKnown {
 		return protocol.HostInput{}, fmt.Errorf("unknown command %q", string(o.Verb))
 	}
-	in := protocol.HostInput{Order: order, Force: o.Force, Abandon: o.Abandon, Name: o.Node}
+	in := protocol.HostInput{Command: command, Force: o.Force, Abandon: o.Abandon, Name: o.Node}
 	health, register := s.Daemon.Health(), s.Register()
 	check := protocol.CommandCheck{
 		Status: new(protocol.HostStatus), Register: &register, Now: s.Now(), HasGroups: len(s.Config.Groups) > 1, Allowed: s.Config.OwnGroup().Nodes,
@@ -71,9 +71,9 @@ func (s *Source) commandInput(o publish.Order) (protocol.HostInput, error) {
 }
 
 // orders maps the commands of the API to those of the protocol.
-var orders = map[publish.Verb]protocol.Order{
-	publish.Leave: protocol.OrderLeave, publish.Join: protocol.OrderJoin, publish.Shutdown: protocol.OrderShutdown,
-	publish.Readmit: protocol.OrderReadmit, publish.Recover: protocol.OrderRecover, publish.Found: protocol.OrderAbandon,
+var orders = map[publish.Verb]protocol.Command{
+	publish.Leave: protocol.CommandLeave, publish.Join: protocol.CommandJoin, publish.Shutdown: protocol.CommandShutdown,
+	publish.Readmit: protocol.CommandReadmit, publish.Recover: protocol.CommandRecover, publish.Found: protocol.CommandAbandon,
 }
 
 // label returns the display name of a group.

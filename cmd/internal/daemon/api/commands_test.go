@@ -27,20 +27,20 @@ func TestCommandsAreValidated(t *testing.T) {
 		role  string
 		state rules.RegisterState
 		order publish.Order
-		want  protocol.Order
+		want  protocol.Command
 		fails string
 	}{
-		{"leader", rules.RegisterMember, publish.Order{Verb: publish.Leave}, protocol.OrderLeave, ""},
+		{"leader", rules.RegisterMember, publish.Order{Verb: publish.Leave}, protocol.CommandLeave, ""},
 		{"left", rules.RegisterVacant, publish.Order{Verb: publish.Leave, UntilStart: true}, 0, "already left"},
 		// This makes the leave permanent.
-		{"left", rules.RegisterVacant, publish.Order{Verb: publish.Leave}, protocol.OrderLeave, ""},
-		{"left", rules.RegisterVacant, publish.Order{Verb: publish.Join}, protocol.OrderJoin, ""},
+		{"left", rules.RegisterVacant, publish.Order{Verb: publish.Leave}, protocol.CommandLeave, ""},
+		{"left", rules.RegisterVacant, publish.Order{Verb: publish.Join}, protocol.CommandJoin, ""},
 		{"leader", rules.RegisterMember, publish.Order{Verb: publish.Join}, 0, "has not left"},
 		// The node may be about to leave.
-		{"candidate", rules.RegisterJoining, publish.Order{Verb: publish.Join}, protocol.OrderJoin, ""},
-		{"leader", rules.RegisterMember, publish.Order{Verb: publish.Shutdown}, protocol.OrderShutdown, ""},
+		{"candidate", rules.RegisterJoining, publish.Order{Verb: publish.Join}, protocol.CommandJoin, ""},
+		{"leader", rules.RegisterMember, publish.Order{Verb: publish.Shutdown}, protocol.CommandShutdown, ""},
 		{"absent", rules.RegisterVacant, publish.Order{Verb: publish.Shutdown}, 0, "not a member"},
-		{"absent", rules.RegisterVacant, publish.Order{Verb: publish.Found, Abandon: 3}, protocol.OrderAbandon, ""},
+		{"absent", rules.RegisterVacant, publish.Order{Verb: publish.Found, Abandon: 3}, protocol.CommandAbandon, ""},
 		{"leader", rules.RegisterMember, publish.Order{Verb: publish.Recover}, 0, "one group"},
 		{"leader", rules.RegisterMember, publish.Order{Verb: "dance"}, 0, "unknown command"},
 	} {
@@ -51,13 +51,13 @@ func TestCommandsAreValidated(t *testing.T) {
 		daemon := s.Daemon.(*fakeDaemon)
 		daemon.onOrder = func(in protocol.HostInput) error { got = in; return nil }
 		err := s.Do(t.Context(), test.order)
-		if got.Order != test.want || got.Abandon != test.order.Abandon && err == nil {
+		if got.Command != test.want || got.Abandon != test.order.Abandon && err == nil {
 			t.Errorf("%s while %s: the loop received %+v", test.order.Verb, test.role, got)
 		}
 		if (err == nil) != (test.fails == "") || err != nil && !strings.Contains(err.Error(), test.fails) {
 			t.Errorf("%s while %s: %v", test.order.Verb, test.role, err)
 		}
-		if stays := got.Order == protocol.OrderLeave; daemon.health.LeftAt.IsZero() == stays {
+		if stays := got.Command == protocol.CommandLeave; daemon.health.LeftAt.IsZero() == stays {
 			t.Errorf("%s while %s: out since %v", test.order.Verb, test.role, daemon.health.LeftAt)
 		}
 		if err := s.Do(t.Context(), test.order); test.role == "left" && test.order.Verb == publish.Leave && err == nil {
@@ -72,7 +72,7 @@ func TestShutdownWithoutValidViewNeedsForce(t *testing.T) {
 	r.State, r.LeaseUntil = rules.RegisterMember, 0
 	var got protocol.HostInput
 	s.Daemon.(*fakeDaemon).onOrder = func(in protocol.HostInput) error { got = in; return nil }
-	if err := s.Do(t.Context(), publish.Order{Verb: publish.Shutdown}); err == nil || got.Order != protocol.OrderNone {
+	if err := s.Do(t.Context(), publish.Order{Verb: publish.Shutdown}); err == nil || got.Command != protocol.CommandNone {
 		t.Errorf("without force, the error is %v and the loop received %+v", err, got)
 	}
 	if err := s.Do(t.Context(), publish.Order{Verb: publish.Shutdown, Force: true}); err != nil || !got.Force {
@@ -85,8 +85,8 @@ func TestRecoverIsRefused(t *testing.T) {
 	s := sourceFor(snapshottest.TwoGroups())
 	refused := errors.New("a leader exists")
 	s.Daemon.(*fakeDaemon).onOrder = func(in protocol.HostInput) error {
-		if in.Order != protocol.OrderRecover {
-			t.Errorf("ordered %v", in.Order)
+		if in.Command != protocol.CommandRecover {
+			t.Errorf("ordered %v", in.Command)
 		}
 		return refused
 	}
@@ -227,7 +227,7 @@ func TestAnnouncementChecksQuorum(t *testing.T) {
 	for slot, name := range map[uint16]string{
 		0: "a1", 1: "b1", 2: "c1", rules.FirstSeat: "a1", rules.FirstSeat + 1: "b1", rules.FirstSeat + 2: "c1",
 	} {
-		at.Roster.Seats = append(at.Roster.Seats, rules.Entry{Slot: slot, Peer: rules.Peer{Name: name}})
+		at.Roster.Entries = append(at.Roster.Entries, rules.Entry{Slot: slot, Peer: rules.Peer{Name: name}})
 		at.Members.Set(slot)
 	}
 	for _, c := range []struct {

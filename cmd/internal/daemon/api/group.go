@@ -51,7 +51,7 @@ func (s *Source) ownGroup() publish.GroupDocument {
 		Schema: publish.Schema, Cluster: s.Config.Cluster, Instance: r.Instance, Level: r.Level,
 		Group: s.Config.OwnGroup().ID, Name: s.Config.OwnGroup().Name, Role: "absent",
 		Ballot: r.Promised.String(), Accepted: r.Accepted.Seq, Committed: r.Committed.Seq, Roster: publish.Hex(r.Rosters[0]),
-		Round: r.BeatRound, Quorum: quorum(r.Committed.Members), Members: []publish.GroupEntry{},
+		Round: r.HeartbeatRound, Quorum: quorum(r.Committed.Members), Members: []publish.GroupEntry{},
 	}
 	d.Key, d.NextKey = snapshot.SigningKeys(&r)
 	host := s.Host()
@@ -65,8 +65,8 @@ func (s *Source) ownGroup() publish.GroupDocument {
 	}
 	o := s.observer(nil, false)
 	o.Host = host
-	for i := range own.Roster.Seats {
-		seat := &own.Roster.Seats[i]
+	for i := range own.Roster.Entries {
+		seat := &own.Roster.Entries[i]
 		if !r.Committed.Members.Has(seat.Slot) && !r.Accepted.New.Has(seat.Slot) {
 			continue
 		}
@@ -95,11 +95,11 @@ func (s *Source) ownGroup() publish.GroupDocument {
 func addReplyDetails(e *publish.GroupEntry, m *snapshot.Member, host *snapshot.Host) {
 	e.Relayed = m.Relayed
 	e.RTTNS, e.Accepted, e.Committed, e.Keys = m.RTTNS, m.Accepted, m.Committed, snapshot.KeyIDs(&m.Keys)
-	if m.EchoAt != 0 {
-		e.EchoAgeMS = host.At.Since(m.EchoAt).Milliseconds()
+	if m.ReplyAt != 0 {
+		e.EchoAgeMS = host.At.Since(m.ReplyAt).Milliseconds()
 	}
 	e.AgentExited = m.Exited
-	if m.DaemonAgeMS != rules.NoAgent {
+	if m.DaemonAgeMS != rules.NoDaemon {
 		e.AgentAgeMS = int64(m.DaemonAgeMS)
 	}
 	if m.Round != 0 && host.Asking.Preparing == 0 && host.Asking.Round > m.Round+1 {
@@ -162,7 +162,9 @@ func addresses(seat *rules.Entry) []string {
 const nodeEventsMax = 16
 
 // selfEventKinds lists the kinds of event that concern the recording node itself, and therefore name no node.
-var selfEventKinds = []string{protocol.EventRemoved.String(), protocol.EventLost.String(), protocol.EventLeft.String(), protocol.EventRefused.String()}
+var selfEventKinds = []string{
+	protocol.EventRemoved.String(), protocol.EventLost.String(), protocol.EventLeft.String(), protocol.EventRefused.String(),
+}
 
 // Node implements apiserver.Source.
 func (s *Source) Node(ctx context.Context, name string) (publish.NodeDocument, bool) {

@@ -69,7 +69,7 @@ type groupQuery[D any] struct {
 	path        string
 	responseMax int64
 	timeout     time.Duration
-	isCommand   bool // isCommand makes the query a POST. It must still be harmless if it arrives twice.
+	isCommand   bool // isOperation makes the query a POST. It must still be harmless if it arrives twice.
 	// answer computes the response on a member of the group.
 	answer func(s *Source, ctx context.Context, node string) (*D, error)
 }

@@ -27,7 +27,7 @@ func headSource(heads, seats string) *Source {
 	at.Roster, at.Members = &rules.Roster{}, rules.Bitmap{}
 	for i, name := range strings.Fields(seats) {
 		slot := rules.FirstSeat + uint16(i)
-		at.Roster.Seats = append(at.Roster.Seats, rules.Entry{Slot: slot, Peer: rules.Peer{Name: name}})
+		at.Roster.Entries = append(at.Roster.Entries, rules.Entry{Slot: slot, Peer: rules.Peer{Name: name}})
 		at.Members.Set(slot)
 	}
 	return s

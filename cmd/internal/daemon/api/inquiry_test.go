@@ -88,7 +88,7 @@ func (s *site) hostOf(g *config.Group, name string) *snapshot.Host {
 	own := &host.Status.Group
 	own.Role, own.Leader, own.Roster = "follower", g.Nodes[0], &rules.Roster{}
 	for slot, m := range s.view.Cluster.Group(g.ID).Members {
-		own.Roster.Seats = append(own.Roster.Seats, s.entry(m.Name, slot))
+		own.Roster.Entries = append(own.Roster.Entries, s.entry(m.Name, slot))
 		own.Members.Set(m.Slot)
 		own.States[slot] = view.Alive
 	}
@@ -106,15 +106,15 @@ func (s *site) hostOf(g *config.Group, name string) *snapshot.Host {
 	own.Role, upper.Roster = "leader", &rules.Roster{}
 	var voters []rules.Entry
 	for _, group := range s.groups {
-		upper.Roster.Seats = append(upper.Roster.Seats, s.entry(group.Nodes[0], int(group.ID)))
+		upper.Roster.Entries = append(upper.Roster.Entries, s.entry(group.Nodes[0], int(group.ID)))
 		for _, node := range group.Nodes[1:] {
 			if s.listeners[node] != nil {
 				voters = append(voters, s.entry(node, seat+len(voters)))
 			}
 		}
 	}
-	upper.Roster.Seats = append(upper.Roster.Seats, voters...)
-	for _, e := range upper.Roster.Seats {
+	upper.Roster.Entries = append(upper.Roster.Entries, voters...)
+	for _, e := range upper.Roster.Entries {
 		upper.Members.Set(e.Slot)
 	}
 	return host
@@ -268,7 +268,7 @@ func TestReadmitReachesTheGroup(t *testing.T) {
 	s.start(1, 0)
 	readmitted := make(chan string, 8)
 	s.start(2, 0).Daemon.(*fakeDaemon).onOrder = func(in protocol.HostInput) error {
-		if in.Order == protocol.OrderReadmit {
+		if in.Command == protocol.CommandReadmit {
 			readmitted <- in.Name
 		}
 		return nil

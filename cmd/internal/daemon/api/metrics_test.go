@@ -34,8 +34,8 @@ func vmHostSource(t *testing.T) *Source {
 	t.Helper()
 	s, _, _ := newSource()
 	s.Config.Virtual = config.Virtual{Hosts: []string{"cn001", "cn002"}, Addresses: netip.MustParsePrefix("10.78.0.0/29")}
-	table, err := (&virtual.Table{}).Give(&virtual.Order{
-		Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: "mpi", Count: 2, Image: "/debian.qcow2", CPUs: 2, Memory: 1 << 30},
+	table, err := (&virtual.Table{}).Give(&virtual.Command{
+		Kind: virtual.CommandCreate, Spec: &virtual.Spec{Name: "mpi", Count: 2, Image: "/debian.qcow2", CPUs: 2, Memory: 1 << 30},
 		Network: virtual.Network{Addresses: s.Config.Virtual.Addresses},
 	})
 	must.Do(t, err)

@@ -20,7 +20,7 @@ func (s *Source) nonMembers(observer *snapshot.Observer, flat *view.View, gone [
 		observer.LeftByEvents = s.GracefulLeavers()
 	}
 	if host := observer.Host; host != nil && host.Status.Group.Roster != nil {
-		for _, entry := range host.Status.Group.Roster.Seats {
+		for _, entry := range host.Status.Group.Roster.Entries {
 			o.add(observer.Group, entry.Name, entry.Slot)
 		}
 	}
@@ -74,7 +74,7 @@ func newNonMemberList(observer *snapshot.Observer, flat *view.View, groups []con
 	}
 	inRoster := map[string]bool{}
 	if host := observer.Host; host != nil && host.Status.Group.Roster != nil {
-		for _, seat := range host.Status.Group.Roster.Seats {
+		for _, seat := range host.Status.Group.Roster.Entries {
 			inRoster[seat.Name] = true
 		}
 	}

@@ -55,7 +55,7 @@ func (s *Source) Refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	// An error means that the loop is busy, so it is already awake.
-	_ = s.Daemon.Order(ctx, publish.Order{}, protocol.HostInput{})
+	_ = s.Daemon.Submit(ctx, publish.Order{}, protocol.HostInput{})
 	for changed := s.Changed(); s.Host() == nil || s.Behind(); changed = s.Changed() {
 		select {
 		case <-changed:

@@ -90,8 +90,8 @@ func TestOrdinaryUserCanUseOnlyRoutesThatRead(t *testing.T) {
 	s, _, _ := newSource()
 	s.Config.Virtual.Consoles = "8"
 	s.Daemon.(*fakeDaemon).onOrder = func(in protocol.HostInput) error {
-		if in.Order != 0 {
-			t.Errorf("the command %v has reached the event loop", in.Order)
+		if in.Command != 0 {
+			t.Errorf("the command %v has reached the event loop", in.Command)
 		}
 		return nil
 	}

@@ -55,7 +55,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	d.Incarnation = publish.Hex(r.Incarnation)
 	d.Key, _ = snapshot.SigningKeys(&r)
 	d.Keys = snapshot.KeyIDs(&r.Keys)
-	if r.State != rules.RegisterVacant && r.BeatAt != 0 { // A member uses the timing of its leader.
+	if r.State != rules.RegisterVacant && r.HeartbeatAt != 0 { // A member uses the timing of its leader.
 		d.IntervalUS, d.Rounds = int64(r.IntervalUS), int(r.Rounds)
 	}
 	in, current := s.currentView()

@@ -39,16 +39,16 @@ func (d *fakeDaemon) SetHTTPWarning(string) {}
 func (d *fakeDaemon) Reload() error { return nil }
 
 func (d *fakeDaemon) Frames() (n [rules.Reasons]uint64) {
-	n[rules.ReasonBadTag], n[rules.ReasonBeatRepeated] = 3, 1
+	n[rules.ReasonBadTag], n[rules.ReasonHeartbeatRepeated] = 3, 1
 	return n
 }
 
-func (d *fakeDaemon) Order(_ context.Context, o publish.Order, in protocol.HostInput) error {
+func (d *fakeDaemon) Submit(_ context.Context, o publish.Order, in protocol.HostInput) error {
 	if d.onOrder == nil {
 		return errors.New("the test has no event loop")
 	}
 	err := d.onOrder(in)
-	if err == nil && in.Order == protocol.OrderLeave && !o.UntilStart {
+	if err == nil && in.Command == protocol.CommandLeave && !o.UntilStart {
 		d.health.LeftAt = time.Now()
 	}
 	return err

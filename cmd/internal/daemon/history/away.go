@@ -13,9 +13,9 @@ import (
 	"rollcall/control/rules"
 )
 
-// This file applies the rule for a cluster that was away (see protocol.ReturnTime). Departures outlast instances, and on
-// a founder they also outlast boots. The members of the last view that the next one lacks are presumed gone once they
-// have had time to come back. Meanwhile, a founder asks the groups what they know.
+// This file applies the rule for a cluster that was away (see protocol.ReturnTime). Departures outlast instances, and
+// on a founder they also outlast boots. The members of the last view that the next one lacks are presumed gone once
+// they have had time to come back. Meanwhile, a founder asks the groups what they know.
 
 // pastView is a view that this host has installed before, with the circumstances in which it was the last one.
 type pastView struct {

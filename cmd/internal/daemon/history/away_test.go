@@ -83,13 +83,13 @@ func (h *testHost) leave() {
 
 // bootstrap records that this node has restarted the cluster.
 func (h *testHost) bootstrap(instance uint32) {
-	h.Event(&protocol.Event{Kind: protocol.EventFounded, Level: 1, Instance: instance}, 0)
+	h.Event(&protocol.Event{Kind: protocol.EventBootstrapped, Level: 1, Instance: instance}, 0)
 }
 
 // witness makes another host the one that answers this host's queries.
 func (h *testHost) witness(other *testHost) {
 	h.Host().Status.Group.Leader = other.cfg.Node
-	h.Host().Status.Group.Roster = &rules.Roster{Seats: []rules.Entry{{Peer: rules.Peer{Name: other.cfg.Node}}}}
+	h.Host().Status.Group.Roster = &rules.Roster{Entries: []rules.Entry{{Peer: rules.Peer{Name: other.cfg.Node}}}}
 	h.QueryMemberTimes = func(context.Context, string) (*rpc.MemberTimes, error) { return other.MemberTimes() }
 }
 

@@ -34,7 +34,7 @@ func (rs *Records) fetchPauses() []time.Duration {
 // bootstrapped reports whether this daemon recorded the bootstrap of an instance.
 func (rs *Records) bootstrapped(instance uint32) bool {
 	return slices.ContainsFunc(rs.events.own(), func(e publish.EventDocument) bool {
-		return e.Kind == protocol.EventFounded.String() && e.Top && e.Instance == instance
+		return e.Kind == protocol.EventBootstrapped.String() && e.Top && e.Instance == instance
 	})
 }
 

@@ -211,7 +211,7 @@ func (rs *Records) eventDocument(e *protocol.Event, hash uint64, now rules.Time,
 	}
 	for _, w := range e.Evidence {
 		d.Evidence = append(d.Evidence, publish.Evidence{
-			Name: w.Name, Slot: w.Slot, LastEchoNS: uint64(w.LastEcho), Missed: w.Missed, Left: w.Left, Why: w.Why,
+			Name: w.Name, Slot: w.Slot, LastEchoNS: uint64(w.LastReply), Missed: w.Missed, Left: w.Left, Why: w.Why,
 			Round: w.Round, Answered: w.Answered, Rails: w.Rails, Relayed: w.Relayed, Through: hostlist.Fold(w.Through),
 		})
 	}

@@ -82,7 +82,7 @@ func TestEventDocument(t *testing.T) {
 		Kind: protocol.EventInstalled, At: 7e9, Instance: 1, Level: 1, From: 7, To: 8,
 		Ballot: rules.NewBallot(1, 2, 3), Leader: "a", Removed: []string{"b"},
 		Why: "silent", Rounds: 1, Missed: 4e9, Verdict: 5e9, Commit: 6e9, Install: 7e9,
-		Evidence: []protocol.Evidence{{Name: "b", Slot: 1, LastEcho: 3e9, Missed: 5, Why: "silent"}},
+		Evidence: []protocol.Evidence{{Name: "b", Slot: 1, LastReply: 3e9, Missed: 5, Why: "silent"}},
 	}
 	want := publish.EventDocument{
 		Kind: "installed", At: time.Unix(997, 0), AtNS: 7e9, Node: "n", Instance: 1,

@@ -38,7 +38,7 @@ type missedEnds struct {
 // members of a group that was cut off keep their incarnations. A daemon that was stopped has missed views too, although
 // its kernel has kept the node in the cluster.
 func (s *Store) noteRejoin() {
-	wasStopped := time.Since(s.missed.checkedAt) >= protocol.Nap(s.survey.Config.AgentGrace)+stallMin
+	wasStopped := time.Since(s.missed.checkedAt) >= protocol.MaxSleep(s.survey.Config.AgentGrace)+stallMin
 	s.missed.checkedAt = time.Now()
 	host := s.survey.Host()
 	if host == nil || !host.Register.Valid(host.At) {

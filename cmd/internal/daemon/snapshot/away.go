@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// A cluster that was away returns group by group (see protocol.ReturnTime). The nodes that its first view lacks may have
-// failed, or may be about to return. Their departures are therefore only presumed, and count once their time is over.
+// A cluster that was away returns group by group (see protocol.ReturnTime). The nodes that its first view lacks may
+// have failed, or may be about to return. Their departures are therefore only presumed, and count once their time is
+// over.
 
 // Presumption describes a departure that was not observed, but inferred from the views before and after a gap. It is
 // immutable.

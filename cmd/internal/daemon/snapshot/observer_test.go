@@ -57,7 +57,7 @@ func TestStateOf(t *testing.T) {
 	} {
 		h := &Host{Register: rules.Register{Committed: rules.Commit{Seq: 8, Members: rules.Of(0, 1)}}}
 		h.Status.Group.States[1] = view.Stale
-		h.Status.Group.Roster = &rules.Roster{Seats: []rules.Entry{{Slot: 2, Peer: rules.Peer{Name: "former", Incarnation: 3}}}}
+		h.Status.Group.Roster = &rules.Roster{Entries: []rules.Entry{{Slot: 2, Peer: rules.Peer{Name: "former", Incarnation: 3}}}}
 		o := &Observer{Self: "self", Group: 1, Host: h, IsMember: true, GroupIsLed: true, HasView: true, IsValid: true, ReformTime: time.Hour}
 		if c.change != nil {
 			c.change(o)

@@ -113,7 +113,7 @@ func (state *State) Rank() int { return int(state.GroupStatus().Slot) }
 // RosterEntries returns the roster of this node's group, or nil if it is not known.
 func (state *State) RosterEntries() []rules.Entry {
 	if own := state.GroupStatus(); own.Roster != nil {
-		return own.Roster.Seats
+		return own.Roster.Entries
 	}
 	return nil
 }

@@ -77,7 +77,7 @@ func TestStatesOfSlots(t *testing.T) {
 		t.Error("slots have states although there is no roster")
 	}
 	own := &s.Status.Group
-	own.Roster = &rules.Roster{Seats: []rules.Entry{
+	own.Roster = &rules.Roster{Entries: []rules.Entry{
 		{Peer: rules.Peer{Name: "cn001"}, Slot: 0}, {Peer: rules.Peer{Name: "cn002"}, Slot: 1},
 		{Peer: rules.Peer{Name: "cn003"}, Slot: 2}, {Peer: rules.Peer{Name: "cn004"}, Slot: 5},
 	}}
@@ -94,7 +94,7 @@ func TestStatesOfSlots(t *testing.T) {
 // A node's state time is the time at which it entered that state. Periods in which the node was suspect or unknown do
 // not reset the time since which it has been alive.
 func TestStateTimes(t *testing.T) {
-	roster := &rules.Roster{Seats: []rules.Entry{{Peer: rules.Peer{Name: "cn001"}, Slot: 0}}}
+	roster := &rules.Roster{Entries: []rules.Entry{{Peer: rules.Peer{Name: "cn001"}, Slot: 0}}}
 	var last *Host
 	for _, step := range []struct {
 		at    Moment

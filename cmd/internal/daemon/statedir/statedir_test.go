@@ -28,7 +28,7 @@ func fullRecord(instance uint32) record.InstanceRecord {
 	a, b := record.Voter{Name: "cn001", RPC: "10.0.0.1:7746"}, record.Voter{Name: "cn002", RPC: "10.0.0.2:7746"}
 	return record.InstanceRecord{
 		Instance: instance, Generation: 2, Epoch: 9, Voters: []record.Voter{a}, Anchor: []record.Voter{a, b}, Joiners: []record.Voter{b},
-		Votes: []record.FoundVote{
+		Votes: []record.BootstrapVote{
 			{Instance: instance, Generation: 3, Proposer: "cn001", Voters: []record.Voter{a}},
 			{Instance: instance + 1, Generation: 1, Proposer: "cn002", Voters: []record.Voter{b}},
 		},
@@ -91,7 +91,7 @@ func TestRostersAreKept(t *testing.T) {
 	if diff := cmp.Diff(none, loadRosters(dir)); diff != "" {
 		t.Error("loaded a roster from an empty directory")
 	}
-	want := &rules.Roster{Seats: []rules.Entry{{Slot: 3, Peer: rules.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}
+	want := &rules.Roster{Entries: []rules.Entry{{Slot: 3, Peer: rules.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}
 	held := none
 	held[0], held[3] = []*rules.Roster{want, {}}, []*rules.Roster{want}
 	must.Do(t, saveRosters(dir, &held))
@@ -158,7 +158,7 @@ func FuzzState(f *testing.F) {
 func TestClearDiscardsSavedCache(t *testing.T) {
 	cfg := &config.Config{StateDir: t.TempDir(), Socket: filepath.Join(t.TempDir(), "rollcall.sock")}
 	saved := Cache{}
-	saved.Held[0] = []*rules.Roster{{Seats: []rules.Entry{{Slot: 3, Peer: rules.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}}
+	saved.Held[0] = []*rules.Roster{{Entries: []rules.Entry{{Slot: 3, Peer: rules.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"}}}}}
 	if err := saved.save(cfg); err != nil || LoadCache(cfg).Held[0] == nil {
 		t.Fatalf("kept %+v, %v", LoadCache(cfg), err)
 	}
@@ -178,7 +178,7 @@ func TestCacheFallsBackToRunDirectory(t *testing.T) {
 	for i, dir := range []string{there, filepath.Join(there, "gone"), there} {
 		cfg.StateDir = dir
 		current := Cache{Departures: []protocol.Departure{{Name: "cn002", Times: i}}}
-		current.Held[0] = []*rules.Roster{{Seats: []rules.Entry{{
+		current.Held[0] = []*rules.Roster{{Entries: []rules.Entry{{
 			Slot: uint16(i), Peer: rules.Peer{Name: "cn001", Incarnation: 5, RPC: "10.0.0.1:7746"},
 		}}}}
 		must.Do(t, current.save(cfg))

@@ -223,7 +223,7 @@ func (s *Survey) LocalStructure() (*publish.Structure, error) {
 		return nil, errors.New("this node is not a member of the top level")
 	}
 	structure := &publish.Structure{Root: at.Leader, Leaders: map[uint16]string{}}
-	for _, seat := range at.Roster.Seats {
+	for _, seat := range at.Roster.Entries {
 		switch {
 		case !at.Members.Has(seat.Slot) && seat.Slot < rules.FirstSeat && !in.MayReturn(seat.Slot, snapshot.ReformTime(&host.Register)):
 			structure.Lost = append(structure.Lost, seat.Slot)

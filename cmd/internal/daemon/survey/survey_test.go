@@ -25,8 +25,8 @@ func TestVerifyAsksTheGroup(t *testing.T) {
 	s := &Survey{State: b}
 	own := publish.Hex(s.Installed().Cluster.Hash())
 	roster := s.Host().Status.Group.Roster
-	for i := range roster.Seats {
-		roster.Seats[i].RPC = roster.Seats[i].Name
+	for i := range roster.Entries {
+		roster.Entries[i].RPC = roster.Entries[i].Name
 	}
 	other := own
 	s.QueryViews = func(_ context.Context, daemon string, of rpc.Scope) (*publish.VerifyDocument, error) {
@@ -141,8 +141,8 @@ func TestVerifyTimesOutHungDaemons(t *testing.T) {
 		b, _, _ := snapshottest.OneGroup()
 		s := &Survey{State: b}
 		roster := s.Host().Status.Group.Roster
-		for i := range roster.Seats {
-			roster.Seats[i].RPC = roster.Seats[i].Name
+		for i := range roster.Entries {
+			roster.Entries[i].RPC = roster.Entries[i].Name
 		}
 		s.QueryViews = func(ctx context.Context, daemon string, _ rpc.Scope) (*publish.VerifyDocument, error) {
 			if daemon == "cn002" {

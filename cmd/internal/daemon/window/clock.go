@@ -87,7 +87,7 @@ func (c *Clock) Follow(r *rules.Register, now rules.Time) {
 		return
 	}
 	if beat == rules.MaxTime { // The cluster has one group.
-		beat = r.BeatAt
+		beat = r.HeartbeatAt
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

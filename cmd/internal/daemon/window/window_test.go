@@ -46,9 +46,9 @@ func TestClockFollowsHeartbeatsOfRoot(t *testing.T) {
 				if tick%50 == 20 {
 					beat = beat.Add(45 * ms)
 				}
-				r := rules.Register{State: rules.RegisterMember, IntervalUS: 100_000, BeatAt: beat, UpperUntil: rules.MaxTime}
+				r := rules.Register{State: rules.RegisterMember, IntervalUS: 100_000, HeartbeatAt: beat, UpperUntil: rules.MaxTime}
 				if r.LeaseUntil = now.Add(interval); hasGroups {
-					r.BeatAt, r.UpperUntil = now, beat.Add(3*interval)
+					r.HeartbeatAt, r.UpperUntil = now, beat.Add(3*interval)
 				}
 				clock.Follow(&r, now)
 			}

@@ -43,6 +43,6 @@
 // A finding is omitted while a wider one explains the same loss, and for a while afterwards, because the claims of a
 // repaired fault expire one by one. Under a wide finding, only a few sentinels of each group keep testing (D6).
 //
-// A node that answers no pings, such as one that lacks the signing key, looks like a node behind a cut. The daemon therefore
-// asks each group's leader which members answer pings, and lost pings to other nodes are no evidence.
+// A node that answers no pings, such as one that lacks the signing key, looks like a node behind a cut. The daemon
+// therefore asks each group's leader which members answer pings, and lost pings to other nodes are no evidence.
 package degraded

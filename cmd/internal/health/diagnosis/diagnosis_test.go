@@ -63,12 +63,12 @@ func newState(self string) *snapshot.State {
 	own, upper := &host.Status.Group, host.Status.At(rules.LeaderAt(1))
 	own.Leader, own.Slot, own.Roster = "a0", member(self).Slot, &rules.Roster{}
 	for slot := range uint16(3) {
-		own.Roster.Seats = append(own.Roster.Seats, rules.Entry{Slot: slot, Peer: peer(fmt.Sprint("a", slot))})
+		own.Roster.Entries = append(own.Roster.Entries, rules.Entry{Slot: slot, Peer: peer(fmt.Sprint("a", slot))})
 		own.Members.Set(slot)
 	}
 	if self == "a0" {
 		upper.Members = own.Members
-		upper.Roster = &rules.Roster{Seats: []rules.Entry{{Peer: peer("a0")}, {Slot: 1, Peer: peer("b0")}, {Slot: 2, Peer: peer("c0")}}}
+		upper.Roster = &rules.Roster{Entries: []rules.Entry{{Peer: peer("a0")}, {Slot: 1, Peer: peer("b0")}, {Slot: 2, Peer: peer("c0")}}}
 	}
 	state.SetHost(host)
 	install(state)
@@ -284,7 +284,8 @@ func TestLossAtPreviousAddressIsNoEvidence(t *testing.T) {
 	})
 }
 
-// The previous address has answered, for example through its next owner, and then falls silent. Its loss starts a trial.
+// The previous address has answered, for example through its next owner, and then falls silent. Its loss starts a
+// trial.
 func TestTrialSendsNoPingToPreviousAddress(t *testing.T) {
 	withReturnedPeer(t, func(d *directory, leaders *fakeLeaders) {
 		ping(d, "b2", true, time.Minute)
@@ -386,14 +387,14 @@ func TestQueriesFollowTheHierarchy(t *testing.T) {
 
 func TestLeaderListsOnlyMembersThatAnswer(t *testing.T) {
 	for name, change := range map[string]func(*snapshot.Host){
-		"no reply yet": func(h *snapshot.Host) { h.Members[1].EchoAt = 0 },
+		"no reply yet": func(h *snapshot.Host) { h.Members[1].ReplyAt = 0 },
 		"another key":  func(h *snapshot.Host) { h.Members[1].Keys = rules.KeyIDs{testKey + 1} },
 		"paused VM":    func(h *snapshot.Host) { h.Status.Group.States[2] = view.Frozen },
 	} {
 		state := newState("a0")
 		state.Now = func() rules.Time { return rules.Time(time.Minute) }
 		for slot := range uint16(2) {
-			state.Host().Members = append(state.Host().Members, snapshot.Member{Slot: slot + 1, EchoAt: 1, Keys: rules.KeyIDs{0, testKey}})
+			state.Host().Members = append(state.Host().Members, snapshot.Member{Slot: slot + 1, ReplyAt: 1, Keys: rules.KeyIDs{0, testKey}})
 		}
 		refresh := func(context.Context) error { change(state.Host()); return nil }
 		s := &Service{refreshing: make(chan struct{}, 1), Options: Options{State: state, Refresh: refresh}}

@@ -115,6 +115,6 @@ func answersPings(leader *snapshot.Host, slot uint16, key uint32) bool {
 		return slices.Contains(leader.Register.Keys[:], key)
 	}
 	i := slices.IndexFunc(leader.Members, func(m snapshot.Member) bool { return m.Slot == slot })
-	return i >= 0 && leader.Members[i].EchoAt != 0 && slices.Contains(leader.Members[i].Keys[:], key) &&
+	return i >= 0 && leader.Members[i].ReplyAt != 0 && slices.Contains(leader.Members[i].Keys[:], key) &&
 		leader.Status.Group.States[slot] != view.Frozen
 }

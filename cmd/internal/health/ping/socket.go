@@ -35,7 +35,7 @@ func openSocket(opt plane.Options, path Path) (*socket, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.transport.SetPeers(0, &rules.Roster{Seats: []rules.Entry{{Peer: peer}}})
+	s.transport.SetPeers(0, &rules.Roster{Entries: []rules.Entry{{Peer: peer}}})
 	if err := unix.SetsockoptInt(s.fd, unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1); err != nil {
 		s.close()
 		return nil, fmt.Errorf("set SO_TIMESTAMPNS: %w", err)

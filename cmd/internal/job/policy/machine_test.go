@@ -258,8 +258,8 @@ func TestRequeueBlamesNoHealthyNode(t *testing.T) {
 	}
 }
 
-// TestGuardNamesOnlyMissingLauncherAfterRequeue lets a guard learn of a requeue from the scheduler. Its launcher runs on
-// the node b.
+// TestGuardNamesOnlyMissingLauncherAfterRequeue lets a guard learn of a requeue from the scheduler. Its launcher runs
+// on the node b.
 func TestGuardNamesOnlyMissingLauncherAfterRequeue(t *testing.T) {
 	type outcome struct {
 		Messages []string

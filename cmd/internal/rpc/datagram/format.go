@@ -15,7 +15,7 @@ type kind uint8
 const (
 	kindHello   kind = 1 // asks for a welcome, and is padded to plaintextMax
 	kindWelcome kind = 2 // reveals the sender's session
-	kindEpoch   kind = 3 // carries a protocol.MessageContent
+	kindEpoch   kind = 3 // carries a protocol.MessageGroupState
 )
 
 // plaintext is the decoded content of a datagram.
@@ -36,7 +36,7 @@ func encodeWelcome(from string, answered uint64) []byte {
 }
 
 // isEpoch reports whether a message carries the state of a group above level 0.
-func isEpoch(m *protocol.Message) bool { return m.Kind == protocol.MessageContent && m.Level > 0 }
+func isEpoch(m *protocol.Message) bool { return m.Kind == protocol.MessageGroupState && m.Level > 0 }
 
 // leaverLen is the length of an encoded protocol.Leaver in bytes.
 const leaverLen = 2 + 2 + 8
@@ -44,9 +44,9 @@ const leaverLen = 2 + 2 + 8
 // encodeEpoch returns the plaintext for an epoch. It returns nil if the message is too large, or uses a field that the
 // format lacks. The format omits the sender's rails, which its receivers know from their rosters.
 func encodeEpoch(m *protocol.Message) []byte {
-	c, rest := m.Content, *m
+	c, rest := m.GroupState, *m
 	rest.Kind, rest.Cluster, rest.Level, rest.Group, rest.From, rest.Instance = "", "", 0, 0, rules.Peer{}, 0
-	rest.Content, rest.Left, rest.Identity, rest.Running = nil, nil, 0, false
+	rest.GroupState, rest.Left, rest.Identity, rest.Running = nil, nil, 0, false
 	if c.Parts != 1 || len(c.Body)+leaverLen*len(m.Left) > plaintextMax || !reflect.ValueOf(rest).IsZero() {
 		return nil
 	}
@@ -117,14 +117,14 @@ func (r *reader) text() string { return string(r.take(r.number(2))) }
 
 // epoch reads the fields that encodeEpoch writes after the sender's name.
 func (r *reader) epoch(cluster, from string) *protocol.Message {
-	m := &protocol.Message{Kind: protocol.MessageContent, Cluster: cluster}
+	m := &protocol.Message{Kind: protocol.MessageGroupState, Cluster: cluster}
 	m.From = rules.Peer{Name: from, RPC: r.text(), Incarnation: r.number(8)}
 	m.Identity, m.Instance = record.Identity(r.number(8)), uint32(r.number(4))
 	m.Running, m.Level, m.Group = r.number(1) != 0, uint8(r.number(1)), uint16(r.number(2))
-	m.Content = &protocol.Content{Parts: 1, Seq: r.number(8), Root: r.text(), Table: int(r.number(2))}
+	m.GroupState = &protocol.GroupState{Parts: 1, Seq: r.number(8), Root: r.text(), Table: int(r.number(2))}
 	for left := r.number(2); left > 0 && !r.isMalformed; left-- {
 		m.Left = append(m.Left, protocol.Leaver{Group: uint16(r.number(2)), Slot: uint16(r.number(2)), Incarnation: r.number(8)})
 	}
-	m.Content.Body = r.rest
+	m.GroupState.Body = r.rest
 	return m
 }

@@ -94,8 +94,8 @@ func (t *Transport) Observe(m *protocol.Message) {
 
 // noteTable updates hasLargeTable if a sent or received message carries a VM table.
 func (t *Transport) noteTable(m *protocol.Message) {
-	if isEpoch(m) && m.Content.Table > 0 {
-		t.hasLargeTable = m.Content.Table > smallTableMax
+	if isEpoch(m) && m.GroupState.Table > 0 {
+		t.hasLargeTable = m.GroupState.Table > smallTableMax
 	}
 }
 

@@ -39,7 +39,7 @@ type Transport struct {
 	queued []plane.Datagram
 	// encoded is the plaintext of encodedOf, or nil if that does not fit. All messages of an epoch share their Content.
 	encoded   []byte
-	encodedOf *protocol.Content
+	encodedOf *protocol.GroupState
 	// hasLargeTable is set if the last VM table exceeded smallTableMax. The failure of a VM host changes that table.
 	hasLargeTable bool
 
@@ -84,14 +84,14 @@ func (t *Transport) Queue(e *protocol.Envelope) bool {
 		return false
 	}
 	// A node that already has this epoch would not notice the loss of the datagram, and would never learn of the leavers.
-	hasLateLeavers := len(m.Left) > 0 && m.Content.Seq == p.lastSeq
-	p.lastSeq, p.lastEpoch = m.Content.Seq, nil
+	hasLateLeavers := len(m.Left) > 0 && m.GroupState.Seq == p.lastSeq
+	p.lastSeq, p.lastEpoch = m.GroupState.Seq, nil
 	if hasLateLeavers || p.awaitsAnswer || p.session == (session{}) || m.From.Name != t.config.Node || t.config.IsQueued(e.To) {
 		p.awaitsAnswer = false
 		return false
 	}
-	if t.encodedOf != m.Content {
-		t.encoded, t.encodedOf = encodeEpoch(m), m.Content
+	if t.encodedOf != m.GroupState {
+		t.encoded, t.encodedOf = encodeEpoch(m), m.GroupState
 	}
 	if t.encoded == nil {
 		return false

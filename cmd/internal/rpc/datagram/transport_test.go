@@ -82,10 +82,10 @@ func (w *network) maintain(after time.Duration) []string {
 
 func epochFrom(p *rules.Peer, seq uint64) protocol.Message {
 	return protocol.Message{
-		Kind: protocol.MessageContent, Cluster: "test", Level: 1, Group: 2, Instance: 3, Identity: 4, Running: true,
-		From:    rules.Peer{Name: p.Name, RPC: p.RPC, Incarnation: p.Incarnation},
-		Left:    []protocol.Leaver{{Group: 5, Slot: 6, Incarnation: 1 << 60}},
-		Content: &protocol.Content{Seq: seq, Parts: 1, Root: "the-root", Table: 2, Body: []byte("the-name-of-a-node")},
+		Kind: protocol.MessageGroupState, Cluster: "test", Level: 1, Group: 2, Instance: 3, Identity: 4, Running: true,
+		From:       rules.Peer{Name: p.Name, RPC: p.RPC, Incarnation: p.Incarnation},
+		Left:       []protocol.Leaver{{Group: 5, Slot: 6, Incarnation: 1 << 60}},
+		GroupState: &protocol.GroupState{Seq: seq, Parts: 1, Root: "the-root", Table: 2, Body: []byte("the-name-of-a-node")},
 	}
 }
 
@@ -100,7 +100,7 @@ func (w *network) expect(n *node, want ...uint64) {
 	w.t.Helper()
 	var got []uint64
 	for _, m := range n.delivered {
-		if got = append(got, m.Content.Seq); !reflect.DeepEqual(*m, epochFrom(w.nodes[0].peer, m.Content.Seq)) {
+		if got = append(got, m.GroupState.Seq); !reflect.DeepEqual(*m, epochFrom(w.nodes[0].peer, m.GroupState.Seq)) {
 			w.t.Errorf("%s received %+v, which differs from the epoch that was sent", n.peer.Name, m)
 		}
 	}
@@ -191,9 +191,9 @@ func TestRestartedDaemonGetsEpochAgain(t *testing.T) {
 
 func TestOnlySmallEpochsAreSent(t *testing.T) {
 	for name, change := range map[string]func(leader *node, m *protocol.Message){
-		"other kind":      func(_ *node, m *protocol.Message) { m.Kind, m.Content = protocol.MessageLeft, nil },
+		"other kind":      func(_ *node, m *protocol.Message) { m.Kind, m.GroupState = protocol.MessageLeft, nil },
 		"state of group":  func(_ *node, m *protocol.Message) { m.Level = 0 },
-		"several parts":   func(_ *node, m *protocol.Message) { m.Content.Parts = 2 },
+		"several parts":   func(_ *node, m *protocol.Message) { m.GroupState.Parts = 2 },
 		"many leavers":    func(_ *node, m *protocol.Message) { m.Left = make([]protocol.Leaver, 100) },
 		"unknown field":   func(_ *node, m *protocol.Message) { m.Version = 1 },
 		"previous name":   func(_ *node, m *protocol.Message) { m.From.Name = "previous" },
@@ -219,7 +219,7 @@ func TestOnlySmallEpochsAreSent(t *testing.T) {
 
 // fill pads the body of an epoch so that its plaintext has the given length.
 func fill(m *protocol.Message, length int) {
-	m.Content.Body = append(m.Content.Body, make([]byte, length-len(encodeEpoch(m)))...)
+	m.GroupState.Body = append(m.GroupState.Body, make([]byte, length-len(encodeEpoch(m)))...)
 }
 
 func TestDamagedOrMisdirectedDatagramOnlyCounts(t *testing.T) {
@@ -357,7 +357,7 @@ func TestLargeVMTableKeepsConnections(t *testing.T) {
 		w, sender, a, b := newNetwork(t)
 		for i, step := range []struct{ table, connections int }{{plaintextMax, 2}, {0, 2}, {100, 0}} {
 			e := protocol.Envelope{To: a.peer.RPC, Message: epochFrom(sender.peer, uint64(i+1))}
-			e.Message.Content.Table, e.Message.Content.Body = step.table, make([]byte, step.table+1)
+			e.Message.GroupState.Table, e.Message.GroupState.Body = step.table, make([]byte, step.table+1)
 			handle(sender, &e)
 			if kept := w.maintain(0); len(kept) != step.connections {
 				t.Errorf("after a table of %d bytes, the %s keeps connections to %v", step.table, role, kept)

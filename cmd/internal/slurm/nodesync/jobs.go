@@ -81,8 +81,8 @@ func (s *Sync) prepareJobs(ctx context.Context, assessment *Assessment) {
 	}
 }
 
-// strandedJobs holds the state of the search for jobs that have lost their batch host. Listing all jobs is expensive, so
-// the service searches only at its start and when the set of dead nodes changes.
+// strandedJobs holds the state of the search for jobs that have lost their batch host. Listing all jobs is expensive,
+// so the service searches only at its start and when the set of dead nodes changes.
 type strandedJobs struct {
 	// dead holds the nodes for which hasEndedScripts was true at the last search. It is nil before that search.
 	dead  map[string]bool

@@ -177,8 +177,8 @@ func (j *JudgedNode) judge(known *facts) Verdict {
 	return ifSilent
 }
 
-// mayReturnAlone reports whether a node with Rollcall's reason for DOWN must be resumed even if only its slurmd returns.
-// Without that reason, Slurm would use the node again with ReturnToService=1, unless the node has rebooted.
+// mayReturnAlone reports whether a node with Rollcall's reason for DOWN must be resumed even if only its slurmd
+// returns. Without that reason, Slurm would use the node again with ReturnToService=1, unless the node has rebooted.
 func (j *JudgedNode) mayReturnAlone() bool {
 	isMissing := slices.Contains([]view.State{view.Gone, view.Absent}, j.MemberState)
 	isAnnounced := j.expected || j.outage

@@ -1,8 +1,8 @@
-// Package nodesync keeps new jobs off the nodes that Rollcall has lost, sets those nodes DOWN unless a job could outlast
-// an outage there, and resumes them when they are back. On request it also drains degraded nodes. It decides from the
-// current view and from what slurmctld reports, so this service, rollcalld and slurmctld can each be restarted. It
-// recognizes the nodes that it set DOWN or drained by the reason that it gave. The only state that it stores is that of
-// the rate limit.
+// Package nodesync keeps new jobs off the nodes that Rollcall has lost, sets those nodes DOWN unless a job could
+// outlast an outage there, and resumes them when they are back. On request it also drains degraded nodes. It decides
+// from the current view and from what slurmctld reports, so this service, rollcalld and slurmctld can each be
+// restarted. It recognizes the nodes that it set DOWN or drained by the reason that it gave. The only state that it
+// stores is that of the rate limit.
 //
 // Start with JudgedNode.judge in judge.go, which holds the rules. sync.go runs the loop, assess.go gathers the inputs,
 // jobs.go those about jobs, and scontrol.go asks Slurm. state.go classifies Slurm's node states, drain.go holds the

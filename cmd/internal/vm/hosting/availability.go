@@ -96,26 +96,26 @@ func (s *Hosting) RunHostChecks(ctx context.Context) {
 		}
 		s.advanceDrain(ctx, t, vmdRunning)
 		reports := s.copyReports()
-		orders := blocked.cancelOrders(t, s.Config.Node, vmdRunning, reports, time.Now())
-		orders = append(orders, s.strandedOrders(t, time.Since(lastSeen) > blockedLimit)...)
+		commands := blocked.cancelCommands(t, s.Config.Node, vmdRunning, reports, time.Now())
+		commands = append(commands, s.strandedCommands(t, time.Since(lastSeen) > blockedLimit)...)
 		if vmdRunning || time.Since(lastSeen) > vmdAbsentLimit {
-			orders = append(orders, availabilityOrders(t, s.Config.Node, s.Config.VirtualHost(), vmdRunning, s.Local)...)
-			orders = append(orders, s.balanceOrders(&balancing, t, reports)...)
+			commands = append(commands, availabilityCommands(t, s.Config.Node, s.Config.VirtualHost(), vmdRunning, s.Local)...)
+			commands = append(commands, s.balanceCommands(&balancing, t, reports)...)
 		}
 		s.mu.Lock()
 		if vmdRunning {
-			orders = append(orders, s.storageOrders(t)...)
+			commands = append(commands, s.storageCommands(t)...)
 			s.recordDisks()
 		}
-		s.submitAsync(orders)
+		s.submitAsync(commands)
 		s.mu.Unlock()
 	}
 }
 
-// availabilityOrders returns the orders that report a change in this host's availability and give up the VMs that it
-// cannot run. listed is whether the configuration lists the host in hosts, and vmdRunning is whether rollcall-vmd is
+// availabilityCommands returns the commands that report a change in this host's availability and give up the VMs that
+// it cannot run. listed is whether the configuration lists the host in hosts, and vmdRunning is whether rollcall-vmd is
 // running and responsive.
-func availabilityOrders(t *virtual.Table, node string, listed, vmdRunning bool, local LocalState) (orders []virtual.Order) {
+func availabilityCommands(t *virtual.Table, node string, listed, vmdRunning bool, local LocalState) (commands []virtual.Command) {
 	var giveUp, release []string
 	for c, m := range allVMs(t) {
 		switch {
@@ -128,7 +128,7 @@ func availabilityOrders(t *virtual.Table, node string, listed, vmdRunning bool, 
 		}
 	}
 	if len(release) > 0 {
-		orders = append(orders, virtual.Order{Kind: virtual.OrderRelease, Names: strings.Join(release, ","), Host: node, Version: t.Version})
+		commands = append(commands, virtual.Command{Kind: virtual.CommandRelease, Names: strings.Join(release, ","), Host: node, Version: t.Version})
 	}
 	_, away := slices.BinarySearch(t.Away, node)
 	why := "rollcall-vmd is not running there, or hangs"
@@ -137,9 +137,9 @@ func availabilityOrders(t *virtual.Table, node string, listed, vmdRunning bool, 
 	}
 	switch available := listed && vmdRunning; {
 	case available && away:
-		orders = append(orders, virtual.Order{Kind: virtual.OrderBack, Host: node})
+		commands = append(commands, virtual.Command{Kind: virtual.CommandBack, Host: node})
 	case !available && (len(giveUp) > 0 || listed && !away):
-		orders = append(orders, virtual.Order{Kind: virtual.OrderAway, Names: strings.Join(giveUp, ","), Host: node, Version: t.Version, Why: why})
+		commands = append(commands, virtual.Command{Kind: virtual.CommandAway, Names: strings.Join(giveUp, ","), Host: node, Version: t.Version, Why: why})
 	}
-	return orders
+	return commands
 }

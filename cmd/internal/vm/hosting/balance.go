@@ -26,8 +26,8 @@ type balancer struct {
 	done       bool           // done is set when this host has nothing left to migrate for the current candidates.
 }
 
-// balanceOrders returns the order for this host's next balancing migration, if one is due.
-func (s *Hosting) balanceOrders(b *balancer, t *virtual.Table, reports map[uint64]publish.MachineReport) []virtual.Order {
+// balanceCommands returns the command for this host's next balancing migration, if one is due.
+func (s *Hosting) balanceCommands(b *balancer, t *virtual.Table, reports map[uint64]publish.MachineReport) []virtual.Command {
 	v, in := &s.Config.Virtual, s.Installed()
 	if v.Balance == 0 || v.Driver != config.DriverQEMU || in == nil {
 		return nil
@@ -37,7 +37,7 @@ func (s *Hosting) balanceOrders(b *balancer, t *virtual.Table, reports map[uint6
 		b.setHosts(hostsIn(v, in.Cluster.Top, t), time.Now())
 	}
 	if o := b.next(v, s.Config.Node, reports, time.Now()); o != nil {
-		return []virtual.Order{*o}
+		return []virtual.Command{*o}
 	}
 	return nil
 }
@@ -57,8 +57,8 @@ func (b *balancer) setHosts(hosts []virtual.Host, now time.Time) {
 	b.hosts = hosts
 }
 
-// next returns the order that migrates one VM from node to a better host, or nil if no migration is due.
-func (b *balancer) next(v *config.Virtual, node string, reports map[uint64]publish.MachineReport, now time.Time) *virtual.Order {
+// next returns the command that migrates one VM from node to a better host, or nil if no migration is due.
+func (b *balancer) next(v *config.Virtual, node string, reports map[uint64]publish.MachineReport, now time.Time) *virtual.Command {
 	if b.done || now.Sub(b.since) < v.Balance {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (b *balancer) next(v *config.Virtual, node string, reports map[uint64]publi
 		if to := b.table.Better(name, b.hosts); to != "" {
 			b.done = false
 			if !busy[to] {
-				return &virtual.Order{Kind: virtual.OrderMove, Names: name, Host: node, To: to}
+				return &virtual.Command{Kind: virtual.CommandMove, Names: name, Host: node, To: to}
 			}
 		}
 	}

@@ -14,15 +14,15 @@ import (
 	"rollcall/view/publish"
 )
 
-// A migration is canceled with the order by which its source reports a failure. The order names the source and the
+// A migration is canceled with the order by which its source reports a failure. The command names the source and the
 // migration, so it has no effect once the VM has been handed over. After the handover the table still marks the VM as
 // moving, but its Host is the destination. The code in this file therefore first makes sure that Host is the source.
 
 // cancelKind is the kind of the API request that cancels migrations.
 const cancelKind = "cancel"
 
-func cancelOrder(c *virtual.Cluster, m *virtual.Machine) virtual.Order {
-	return virtual.Order{Kind: virtual.OrderStay, Names: c.MachineName(m), Host: m.Host, Version: m.Since}
+func cancelCommand(c *virtual.Cluster, m *virtual.Machine) virtual.Command {
+	return virtual.Command{Kind: virtual.CommandStay, Names: c.MachineName(m), Host: m.Host, Version: m.Since}
 }
 
 // cancelMigrations cancels the migrations of the VMs in a hostlist, if their sources report them as running.
@@ -36,8 +36,8 @@ func (s *Hosting) cancelMigrations(ctx context.Context, list string) error {
 		return fmt.Errorf("cancel migrations: no such VM or virtual cluster: %.200s", unknown)
 	}
 	names, _ := hostlist.Expand(list)
-	orders := cancelOrders(t, names, s.gatherReports(ctx, rpc.ScopeCluster))
-	for batch := range slices.Chunk(orders, cancelConcurrency) {
+	commands := cancelCommands(t, names, s.gatherReports(ctx, rpc.ScopeCluster))
+	for batch := range slices.Chunk(commands, cancelConcurrency) {
 		errs := make([]error, len(batch))
 		var submits sync.WaitGroup
 		for i := range batch {
@@ -54,8 +54,8 @@ func (s *Hosting) cancelMigrations(ctx context.Context, list string) error {
 // cancelConcurrency is the number of cancellations that a daemon submits at a time.
 const cancelConcurrency = 16
 
-// cancelOrders returns the orders that cancel the migrations of the named VMs and clusters.
-func cancelOrders(t *virtual.Table, names []string, reports map[uint64]publish.MachineReport) (orders []virtual.Order) {
+// cancelCommands returns the commands that cancel the migrations of the named VMs and clusters.
+func cancelCommands(t *virtual.Table, names []string, reports map[uint64]publish.MachineReport) (commands []virtual.Command) {
 	for c, m := range allVMs(t) {
 		if !m.Moving || !slices.Contains(names, c.Name) && !slices.Contains(names, c.MachineName(m)) {
 			continue
@@ -65,10 +65,10 @@ func cancelOrders(t *virtual.Table, names []string, reports map[uint64]publish.M
 		// A source that has not begun yet reports no migration, whereas a destination always does.
 		isAboutToBegin := r.Migration == nil && r.Move == nil && r.Handover == nil && r.State == publish.MachineRuns
 		if fromSource || isAboutToBegin {
-			orders = append(orders, cancelOrder(c, m))
+			commands = append(commands, cancelCommand(c, m))
 		}
 	}
-	return orders
+	return commands
 }
 
 // blockedLimit is how long a migration may wait for a source that cannot send the VM. It is longer than a restart of
@@ -91,10 +91,11 @@ func whyBlocked(host string, vmdRunning bool, r *publish.MachineReport) string {
 // value is the last time at which the VM was not waiting in a blocked migration.
 type blockedMigrations map[uint64]time.Time
 
-// cancelOrders updates b, and returns the orders that cancel the migrations that have been blocked for blockedLimit.
-func (b *blockedMigrations) cancelOrders(
+// cancelCommands updates b, and returns the commands that cancel the migrations that have been blocked for
+// blockedLimit.
+func (b *blockedMigrations) cancelCommands(
 	t *virtual.Table, node string, vmdRunning bool, reports map[uint64]publish.MachineReport, now time.Time,
-) (orders []virtual.Order) {
+) (commands []virtual.Command) {
 	next := blockedMigrations{}
 	for c, m := range allVMs(t) {
 		since, isSource := (*b)[m.ID]
@@ -105,9 +106,9 @@ func (b *blockedMigrations) cancelOrders(
 			since = now
 		}
 		if next[m.ID] = since; now.Sub(since) > blockedLimit {
-			orders = append(orders, cancelOrder(c, m))
+			commands = append(commands, cancelCommand(c, m))
 		}
 	}
 	*b = next
-	return orders
+	return commands
 }

@@ -14,10 +14,10 @@ import (
 	"rollcall/view/publish"
 )
 
-// hostOnlyOrders are the kinds of order with which hosts report on their VMs. Operators must not submit them.
-var hostOnlyOrders = []virtual.OrderKind{
-	virtual.OrderRelease, virtual.OrderFail, virtual.OrderRun, virtual.OrderAway, virtual.OrderBack, virtual.OrderMoved, virtual.OrderStay,
-	virtual.OrderDisk, virtual.OrderFound, virtual.OrderStable, virtual.OrderYield, virtual.OrderAdopt,
+// hostOnlyCommands are the kinds of command with which hosts report on their VMs. Operators must not submit them.
+var hostOnlyCommands = []virtual.CommandKind{
+	virtual.CommandRelease, virtual.CommandFail, virtual.CommandRun, virtual.CommandAway, virtual.CommandBack, virtual.CommandMoved, virtual.CommandStay,
+	virtual.CommandDisk, virtual.CommandFound, virtual.CommandStable, virtual.CommandYield, virtual.CommandAdopt,
 }
 
 // Provide validates an operator's command, submits it, and waits for the outcome.
@@ -37,11 +37,11 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	if o.Kind == recoverKind {
 		return s.recoverVMs(ctx, in.Cluster.Top, o)
 	}
-	order := virtual.Order{Kind: virtual.OrderKind(o.Kind), Names: o.Names, Count: o.Count, To: o.To}
-	if slices.Contains(hostOnlyOrders, order.Kind) {
-		return fmt.Errorf("%s is not an operator command", order.Kind)
+	command := virtual.Command{Kind: virtual.CommandKind(o.Kind), Names: o.Names, Count: o.Count, To: o.To}
+	if slices.Contains(hostOnlyCommands, command.Kind) {
+		return fmt.Errorf("%s is not an operator command", command.Kind)
 	}
-	if order.Kind == virtual.OrderRestore {
+	if command.Kind == virtual.CommandRestore {
 		return errors.New("a restore needs a retained disk: use rollcall vc disks restore")
 	}
 	if o.Spec != nil {
@@ -49,32 +49,32 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 		for _, path := range []*string{&spec.Image, &spec.UserData, &spec.Kernel, &spec.Initrd} {
 			*path = publish.ImagePath(s.Config.Virtual.Images, *path)
 		}
-		order.Spec = &spec
+		command.Spec = &spec
 	}
-	if order.Spec != nil || order.Kind == virtual.OrderScale {
-		if err := s.prepareForNewVMs(ctx, in.Cluster.Top, &order); err != nil {
+	if command.Spec != nil || command.Kind == virtual.CommandScale {
+		if err := s.prepareForNewVMs(ctx, in.Cluster.Top, &command); err != nil {
 			return err
 		}
-	} else if order.Kind == virtual.OrderStart && hasForeignAddresses(s.Table(), s.Config.Virtual.Addresses) {
-		order.Taken = s.hostAddresses(ctx, in.Cluster.Top)
+	} else if command.Kind == virtual.CommandStart && hasForeignAddresses(s.Table(), s.Config.Virtual.Addresses) {
+		command.Taken = s.hostAddresses(ctx, in.Cluster.Top)
 	}
 	unknown := ""
-	movesAnywhere := order.Kind == virtual.OrderMove && order.To == ""
-	skipsUnknown := []virtual.OrderKind{virtual.OrderStart, virtual.OrderStop, virtual.OrderMove, virtual.OrderDismiss}
-	if slices.Contains(skipsUnknown, order.Kind) && !movesAnywhere {
+	movesAnywhere := command.Kind == virtual.CommandMove && command.To == ""
+	skipsUnknown := []virtual.CommandKind{virtual.CommandStart, virtual.CommandStop, virtual.CommandMove, virtual.CommandDismiss}
+	if slices.Contains(skipsUnknown, command.Kind) && !movesAnywhere {
 		// Slurm passes all the VMs that it needs in one command, so an unknown name must not hold up the others.
-		if known, others, err := s.Table().Known(order.Names); err == nil && known != "" {
-			order.Names, unknown = known, others
+		if known, others, err := s.Table().Known(command.Names); err == nil && known != "" {
+			command.Names, unknown = known, others
 		}
 	}
 	before := s.Table()
-	if err := validateOrder(&s.Config.Virtual, s.Config.VirtualHost(), before, in.Cluster.Top, &order); err != nil {
+	if err := validateCommand(&s.Config.Virtual, s.Config.VirtualHost(), before, in.Cluster.Top, &command); err != nil {
 		return err
 	}
 	if movesAnywhere {
-		return s.moveAnywhere(ctx, in.Cluster.Top, order.Names, o.DryRun)
+		return s.moveAnywhere(ctx, in.Cluster.Top, command.Names, o.DryRun)
 	}
-	for _, spec := range neededFiles(before, &order) {
+	for _, spec := range neededFiles(before, &command) {
 		if err := s.checkBootFilesOnHosts(ctx, in.Cluster.Top, &spec); err != nil {
 			return err
 		}
@@ -85,23 +85,23 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 	if err := ctx.Err(); err != nil { // The operator has seen a failure, so the command must not take effect now.
 		return fmt.Errorf("the command was abandoned before it was submitted: %w", err)
 	}
-	if err := s.client.submit(ctx, &order); err != nil {
+	if err := s.client.submit(ctx, &command); err != nil {
 		if valid, _ := s.Lease(s.Installed().Cluster); !valid {
 			return fmt.Errorf("this node has no valid view, so it cannot get commands confirmed: %w", err)
 		}
 		return err
 	}
-	if order.Kind == virtual.OrderDrain {
-		s.retryDrains(ctx, before, order.Names)
+	if command.Kind == virtual.CommandDrain {
+		s.retryDrains(ctx, before, command.Names)
 	}
 	if unknown != "" {
-		return fmt.Errorf("%s VMs: no such VM or virtual cluster: %.200s; the command was applied to the others", order.Kind, unknown)
+		return fmt.Errorf("%s VMs: no such VM or virtual cluster: %.200s; the command was applied to the others", command.Kind, unknown)
 	}
 	return nil
 }
 
-// prepareForNewVMs completes an order that may create VMs with a key, and with what the hosts know.
-func (s *Hosting) prepareForNewVMs(ctx context.Context, top *view.Group, o *virtual.Order) error {
+// prepareForNewVMs completes a command that may create VMs with a key, and with what the hosts know.
+func (s *Hosting) prepareForNewVMs(ctx context.Context, top *view.Group, o *virtual.Command) error {
 	var asked sync.WaitGroup // A host that does not answer must delay the command only once.
 	asked.Go(func() { o.Taken = s.hostAddresses(ctx, top) })
 	t := s.Table()

@@ -30,16 +30,16 @@ func testConfig(t *testing.T) (*config.Virtual, *view.Group) {
 	}, view.Leaf(&view.View{Generation: 1, Members: []view.Identity{{Name: "cn1", Incarnation: 7}, {Name: "login", Slot: 1, Incarnation: 8}}})
 }
 
-func create(v *config.Virtual, name string, count int) *virtual.Order {
-	return &virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
+func create(v *config.Virtual, name string, count int) *virtual.Command {
+	return &virtual.Command{Kind: virtual.CommandCreate, Spec: &virtual.Spec{
 		Name: name, Count: count, Kernel: v.Images + "/vmlinuz", CPUs: 2, Memory: 1 << 30,
 	}}
 }
 
-// applyOrder validates and applies an order, and returns the table after placement.
-func applyOrder(t *testing.T, v *config.Virtual, in *view.Group, before *virtual.Table, o *virtual.Order) *virtual.Table {
+// applyCommand validates and applies a command, and returns the table after placement.
+func applyCommand(t *testing.T, v *config.Virtual, in *view.Group, before *virtual.Table, o *virtual.Command) *virtual.Table {
 	t.Helper()
-	must.Do(t, validateOrder(v, true, before, in, o))
+	must.Do(t, validateCommand(v, true, before, in, o))
 	next, err := before.Give(o)
 	must.Do(t, err)
 	return next.Place(hostsIn(v, in, next))
@@ -48,7 +48,7 @@ func applyOrder(t *testing.T, v *config.Virtual, in *view.Group, before *virtual
 // TestDescribeStoppedVM checks the description of a VM from before its start until after its stop.
 func TestDescribeStoppedVM(t *testing.T) {
 	v, in := testConfig(t)
-	table := applyOrder(t, v, in, &virtual.Table{}, create(v, "mpi", 2))
+	table := applyCommand(t, v, in, &virtual.Table{}, create(v, "mpi", 2))
 	c := table.Cluster("mpi")
 	reports := map[uint64]publish.MachineReport{1: {ID: 1, State: publish.MachineRuns}, 2: {ID: 2, State: publish.MachineRuns}}
 	described := func() publish.VirtualMachine { return describeVMs(table, c, v.Addresses, reports)[1] }
@@ -60,7 +60,7 @@ func TestDescribeStoppedVM(t *testing.T) {
 	if m := described(); m.State != publish.MachineRuns {
 		t.Errorf("while running: %+v", m)
 	}
-	table = applyOrder(t, v, in, table, &virtual.Order{Kind: virtual.OrderStop, Names: "mpi2"})
+	table = applyCommand(t, v, in, table, &virtual.Command{Kind: virtual.CommandStop, Names: "mpi2"})
 	c = table.Cluster("mpi")
 	if m := described(); !m.Stopped || m.State != publish.MachineRuns || len(releasableVMs(table, "cn1", reports)) != 0 {
 		t.Errorf("stopped but still running: %+v", m)
@@ -74,35 +74,35 @@ func TestDescribeStoppedVM(t *testing.T) {
 	}
 }
 
-// TestHostsGiveUpOnCrashingVM checks the orders and the description of a VM in a crash loop.
+// TestHostsGiveUpOnCrashingVM checks the commands and the description of a VM in a crash loop.
 func TestHostsGiveUpOnCrashingVM(t *testing.T) {
 	v, in := testConfig(t)
-	table := applyOrder(t, v, in, &virtual.Table{}, create(v, "mpi", 1))
+	table := applyCommand(t, v, in, &virtual.Table{}, create(v, "mpi", 1))
 	reports := map[uint64]publish.MachineReport{1: {
 		ID: 1, State: publish.MachineFailed, Why: "it exited; last console output: a\r\n\x1b[1mKernel panic\r\n",
 	}}
 	described := func() publish.VirtualMachine {
 		return describeVMs(new(virtual.Table), table.Cluster("mpi"), v.Addresses, reports)[0]
 	}
-	orders := func() []virtual.Order { return ordersFromReports("cn1", table, reports) }
-	if o := orders(); len(o) != 0 {
+	commands := func() []virtual.Command { return commandsFromReports("cn1", table, reports) }
+	if o := commands(); len(o) != 0 {
 		t.Errorf("orders while the host still retries: %+v", o)
 	}
 	for range virtual.FailuresMax { // The same host tries each time, because there is no other.
 		reports[1] = publish.MachineReport{ID: 1, Ordered: described().Ordered, State: publish.MachineFailed, Why: reports[1].Why, GivenUp: true}
-		o := orders()
+		o := commands()
 		if len(o) != 1 || o[0].Why != "[1mKernel panic" {
 			t.Fatalf("orders after the host gave up: %+v", o)
 		}
-		table = applyOrder(t, v, in, table, &o[0])
-		if o := orders(); len(o) != 0 {
+		table = applyCommand(t, v, in, table, &o[0])
+		if o := commands(); len(o) != 0 {
 			t.Errorf("orders before rollcall-vmd removed the VM: %+v", o)
 		}
 		r := reports[1]
 		delete(reports, 1)
-		table = applyOrder(t, v, in, table, &orders()[0])
+		table = applyCommand(t, v, in, table, &commands()[0])
 		reports[1] = r
-		if o := orders(); len(o) != 0 {
+		if o := commands(); len(o) != 0 {
 			t.Errorf("orders from a stale report: %+v", o)
 		}
 	}
@@ -110,7 +110,7 @@ func TestHostsGiveUpOnCrashingVM(t *testing.T) {
 	if m := described(); m.State != publish.MachineFailed || !m.Stopped || m.Why != "cn1 gave up: [1mKernel panic" {
 		t.Errorf("after all hosts gave up: %+v", m)
 	}
-	table = applyOrder(t, v, in, table, &virtual.Order{Kind: virtual.OrderStart, Names: "mpi"})
+	table = applyCommand(t, v, in, table, &virtual.Command{Kind: virtual.CommandStart, Names: "mpi"})
 	if m := described(); m.State != publish.MachineUnknown || m.Host != "cn1" || m.Why != "rollcalld on cn1 did not report its status" {
 		t.Errorf("after a new start command: %+v", m)
 	}
@@ -120,16 +120,16 @@ func TestHostsGiveUpOnCrashingVM(t *testing.T) {
 	}
 }
 
-// TestValidateOrderRejectsImpossibleCommands checks the message for each kind of invalid command.
-func TestValidateOrderRejectsImpossibleCommands(t *testing.T) {
+// TestImpossibleCommandsAreRejected checks the message for each kind of invalid command.
+func TestImpossibleCommandsAreRejected(t *testing.T) {
 	v, in := testConfig(t)
-	table := applyOrder(t, v, in, &virtual.Table{}, create(v, "mpi", 1))
-	change := func(change func(*virtual.Spec)) *virtual.Order {
+	table := applyCommand(t, v, in, &virtual.Table{}, create(v, "mpi", 1))
+	change := func(change func(*virtual.Spec)) *virtual.Command {
 		o := create(v, "test", 1)
 		change(o.Spec)
 		return o
 	}
-	for why, o := range map[string]*virtual.Order{
+	for why, o := range map[string]*virtual.Command{
 		"already exists":          create(v, "mpi", 2),
 		"no such file":            change(func(s *virtual.Spec) { s.Kernel += "2" }),
 		"is not in":               change(func(s *virtual.Spec) { s.Kernel = v.Images + "/../secret" }),
@@ -144,13 +144,13 @@ func TestValidateOrderRejectsImpossibleCommands(t *testing.T) {
 		"have no host":            create(v, "test", 4),
 		"at most 256":             create(v, "test", 257),
 		"no free address in":      change(func(s *virtual.Spec) { s.Count, s.CPUs = 5, 1 }),
-		"no such virtual cluster": {Kind: virtual.OrderScale, Names: "none", Count: 2},
+		"no such virtual cluster": {Kind: virtual.CommandScale, Names: "none", Count: 2},
 	} {
-		if err := validateOrder(v, true, table, in, o); err == nil || !strings.Contains(err.Error(), why) {
+		if err := validateCommand(v, true, table, in, o); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%s %+v returned %v, want an error with %q", o.Kind, o.Spec, err, why)
 		}
 	}
-	if err := validateOrder(v, false, table, in, change(func(s *virtual.Spec) { s.Kernel += "2" })); err != nil {
+	if err := validateCommand(v, false, table, in, change(func(s *virtual.Spec) { s.Kernel += "2" })); err != nil {
 		t.Errorf("a node that is not a VM host checked the files: %v", err)
 	}
 }
@@ -163,14 +163,14 @@ func TestOnlyNewDisksNeedTheImage(t *testing.T) {
 	for added, wantRefusal := range map[int]bool{-1: false, 0: false, 1: true} {
 		spec := c.Spec
 		spec.Count, spec.Wait = c.Count+added, 60
-		err := validateOrder(v, true, s.Table(), s.Installed().Cluster.Top, &virtual.Order{Kind: virtual.OrderApply, Spec: &spec})
+		err := validateCommand(v, true, s.Table(), s.Installed().Cluster.Top, &virtual.Command{Kind: virtual.CommandApply, Spec: &spec})
 		if (err != nil) != wantRefusal || wantRefusal && !strings.Contains(err.Error(), "removed.qcow2") {
 			t.Errorf("with %d more VMs, the command gives %v; want a refusal for the image: %v", added, err, wantRefusal)
 		}
 	}
 	s.SetTable(s.Table().Place(nil)) // The VMs now wait for their hosts.
-	for _, o := range []virtual.Order{{Kind: virtual.OrderScale, Names: c.Name, Count: c.Count + 1}, {Kind: virtual.OrderAbandon, Names: "mpi1"}} {
-		if err := validateOrder(v, true, s.Table(), s.Installed().Cluster.Top, &o); err == nil || !strings.Contains(err.Error(), "removed.qcow2") {
+	for _, o := range []virtual.Command{{Kind: virtual.CommandScale, Names: c.Name, Count: c.Count + 1}, {Kind: virtual.CommandAbandon, Names: "mpi1"}} {
+		if err := validateCommand(v, true, s.Table(), s.Installed().Cluster.Top, &o); err == nil || !strings.Contains(err.Error(), "removed.qcow2") {
 			t.Errorf("%s gives %v, want a refusal for the image", o.Kind, err)
 		}
 	}

@@ -184,7 +184,7 @@ func (s *Hosting) deleteDisk(ctx context.Context, r publish.DiskRequest) error {
 	if slices.ContainsFunc(left.Disks, isCopy) {
 		return nil // The deleted disk was one of several copies.
 	}
-	if err := s.client.submit(ctx, &virtual.Order{Kind: virtual.OrderDismiss, Names: d.Machine}); err != nil {
+	if err := s.client.submit(ctx, &virtual.Command{Kind: virtual.CommandDismiss, Names: d.Machine}); err != nil {
 		return fmt.Errorf("it is deleted, but %s still shows the loss: run rollcall vc disks dismiss %[1]s: %w", d.Machine, err)
 	}
 	return nil
@@ -203,7 +203,7 @@ func (s *Hosting) restoreDisk(ctx context.Context, r publish.DiskRequest) error 
 	if _, err := s.checkRestore(ctx, &r); err != nil { // The VM's host may have left the view instead of releasing it.
 		return fmt.Errorf("%w; %s is stopped and no disk is lost", err, name)
 	}
-	if err := s.client.submit(ctx, &virtual.Order{Kind: virtual.OrderRestore, Names: name, To: r.Host}); err != nil {
+	if err := s.client.submit(ctx, &virtual.Command{Kind: virtual.CommandRestore, Names: name, To: r.Host}); err != nil {
 		return err
 	}
 	if err = s.waitUntilReleased(ctx, name); err == nil {
@@ -212,7 +212,7 @@ func (s *Hosting) restoreDisk(ctx context.Context, r publish.DiskRequest) error 
 	if err != nil {
 		return fmt.Errorf("%w; %s is stopped and no disk is lost: repeat the command", err, name)
 	}
-	if err := s.client.submit(ctx, &virtual.Order{Kind: virtual.OrderStart, Names: name}); err != nil {
+	if err := s.client.submit(ctx, &virtual.Command{Kind: virtual.CommandStart, Names: name}); err != nil {
 		return fmt.Errorf("the disk is restored, but %s is still stopped: run rollcall vc start %[1]s: %w", name, err)
 	}
 	return nil
@@ -221,7 +221,7 @@ func (s *Hosting) restoreDisk(ctx context.Context, r publish.DiskRequest) error 
 // shutDown stops a VM and waits until its guest has shut down, so that the disk which a restore displaces is clean.
 func (s *Hosting) shutDown(ctx context.Context, name string) error {
 	if _, m := s.Table().Machine(name); m != nil && !m.Stopped {
-		stop := virtual.Order{Kind: virtual.OrderStop, Names: name, Count: int(shutdownSeconds(&s.Config.Virtual))}
+		stop := virtual.Command{Kind: virtual.CommandStop, Names: name, Count: int(shutdownSeconds(&s.Config.Virtual))}
 		if err := s.client.submit(ctx, &stop); err != nil {
 			return err
 		}

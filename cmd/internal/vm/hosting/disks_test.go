@@ -39,7 +39,7 @@ func (f fakeRemote) ChangeDisk(_ context.Context, _ string, r publish.DiskReques
 	return f.changed(r)
 }
 
-// withRetainedDisk is cn001, which retains a disk of mpi2. That VM runs on cn002. The cluster applies orders
+// withRetainedDisk is cn001, which retains a disk of mpi2. That VM runs on cn002. The cluster applies commands
 // immediately, and hosts release stopped VMs immediately.
 func withRetainedDisk(t *testing.T) (s *Hosting, local, remote *fakeDisks) {
 	s = newTestHosting(t)
@@ -48,9 +48,9 @@ func withRetainedDisk(t *testing.T) (s *Hosting, local, remote *fakeDisks) {
 	s.LocalDisks, s.RemoteDisks = local, fakeRemote{remote}
 	s.client.waiting = map[uint64]chan<- string{}
 	s.client.offer = func(in protocol.HostInput) error {
-		next, err := s.Table().Give(in.Virtual.Order)
+		next, err := s.Table().Give(in.Virtual.Command)
 		must.Do(t, err)
-		next, err = next.Give(&virtual.Order{Kind: virtual.OrderRelease, Names: "mpi", Host: "cn002", Version: next.Version})
+		next, err = next.Give(&virtual.Command{Kind: virtual.CommandRelease, Names: "mpi", Host: "cn002", Version: next.Version})
 		must.Do(t, err)
 		next = next.Place(hostsIn(&s.Config.Virtual, s.Installed().Cluster.Top, next))
 		_, err = virtual.Parse(next.Encode())
@@ -90,7 +90,7 @@ func TestRestoreShutsTheGuestDownFirst(t *testing.T) {
 	var orders []string
 	apply := s.client.offer
 	s.client.offer = func(in protocol.HostInput) error {
-		orders = append(orders, fmt.Sprint(in.Virtual.Order.Kind, " ", in.Virtual.Order.Count))
+		orders = append(orders, fmt.Sprint(in.Virtual.Command.Kind, " ", in.Virtual.Command.Count))
 		return apply(in)
 	}
 	must.Do(t, s.ChangeDisk(t.Context(), restoreMPI2))

@@ -43,7 +43,7 @@ type drainer struct {
 type drainRound struct {
 	seen     uint64 // seen identifies the latest failed migration that has been counted or predates the round.
 	failures []drainFailure
-	ordering bool      // ordering is set while an order for the VM awaits its confirmation.
+	ordering bool      // ordering is set while a command for the VM awaits its confirmation.
 	searchAt time.Time // searchAt is the earliest time of the next search for a destination.
 	// outcomeDue is when the round stops waiting for the outcome of an ended migration. It is zero if none is missing.
 	outcomeDue time.Time
@@ -101,11 +101,11 @@ func (d *drainer) reset() {
 	d.rounds = nil
 }
 
-// next returns the orders that are due, by the VM's ID. The caller must pass the outcome of each order to confirm.
-func (d *drainer) next(in *drainInput) map[uint64]virtual.Order {
+// next returns the commands that are due, by the VM's ID. The caller must pass the outcome of each command to confirm.
+func (d *drainer) next(in *drainInput) map[uint64]virtual.Command {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	orders, active := map[uint64]virtual.Order{}, d.update(in)
+	orders, active := map[uint64]virtual.Command{}, d.update(in)
 	for c, m := range allVMs(in.table) {
 		r, report := d.rounds[m.ID], in.reports[m.ID]
 		running := report.State == publish.MachineRuns || report.State == publish.MachinePaused
@@ -114,7 +114,7 @@ func (d *drainer) next(in *drainInput) map[uint64]virtual.Order {
 		if r == nil || r.ordering || !running || isUndecided(&report) || !canDrain(&in.config.Virtual, c, m) || active >= drainConcurrency {
 			continue
 		}
-		if o := r.nextOrder(in, c.MachineName(m), m); o != nil {
+		if o := r.nextCommand(in, c.MachineName(m), m); o != nil {
 			orders[m.ID], r.ordering = *o, true
 			active++
 		}
@@ -158,7 +158,7 @@ func (d *drainer) update(in *drainInput) (active int) {
 	return active
 }
 
-// confirm records the outcome of an order that next returned.
+// confirm records the outcome of a command that next returned.
 func (d *drainer) confirm(id uint64, to string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -237,8 +237,8 @@ func (r *drainRound) awaitOutcome(m *virtual.Machine, report *publish.MachineRep
 
 func (r *drainRound) hasEnded() bool { return !r.retryAt.IsZero() }
 
-// nextOrder returns the order for the next attempt. If no destination is left, it ends the round and returns nil.
-func (r *drainRound) nextOrder(in *drainInput, name string, m *virtual.Machine) *virtual.Order {
+// nextCommand returns the command for the next attempt. If no destination is left, it ends the round and returns nil.
+func (r *drainRound) nextCommand(in *drainInput, name string, m *virtual.Machine) *virtual.Command {
 	if in.now.Before(r.searchAt) {
 		return nil
 	}
@@ -255,7 +255,7 @@ func (r *drainRound) nextOrder(in *drainInput, name string, m *virtual.Machine) 
 		to = "" // The leader chooses, because it also knows the requests of other drained hosts.
 	}
 	r.retryAt = time.Time{}
-	return &virtual.Order{Kind: virtual.OrderMove, Names: name, Host: in.config.Node, To: to}
+	return &virtual.Command{Kind: virtual.CommandMove, Names: name, Host: in.config.Node, To: to}
 }
 
 // end ends the round, unless it has ended already or has made no attempt.
@@ -296,8 +296,8 @@ func (s *Hosting) retryDrains(ctx context.Context, before *virtual.Table, list s
 	}
 	for c, m := range allVMs(before) {
 		if idle[m.Host] && m.Next != "" && canDrain(&s.Config.Virtual, c, m) {
-			// If the order fails, the host still retries after its delay.
-			idle[m.Host] = s.client.submit(ctx, &virtual.Order{Kind: virtual.OrderMove, Names: c.MachineName(m), Host: m.Host}) != nil
+			// If the command fails, the host still retries after its delay.
+			idle[m.Host] = s.client.submit(ctx, &virtual.Command{Kind: virtual.CommandMove, Names: c.MachineName(m), Host: m.Host}) != nil
 		}
 	}
 }

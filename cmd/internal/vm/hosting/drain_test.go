@@ -30,14 +30,14 @@ func newDrainRig(t *testing.T) *drainRig {
 	for i := range 4 {
 		r.hosts = append(r.hosts, virtual.Host{Home: virtual.Home{Name: fmt.Sprintf("cn%03d", i+1), Incarnation: 1}, CPUs: 8, Memory: 8 << 30})
 	}
-	r.give(virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: "db", Count: 1, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30}})
+	r.give(virtual.Command{Kind: virtual.CommandCreate, Spec: &virtual.Spec{Name: "db", Count: 1, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30}})
 	r.hosts[0].CPUs, r.hosts[0].Memory = 0, 0
-	r.give(virtual.Order{Kind: virtual.OrderDrain, Names: "cn001"})
+	r.give(virtual.Command{Kind: virtual.CommandDrain, Names: "cn001"})
 	return r
 }
 
-// give applies an order with the leader's checks.
-func (r *drainRig) give(o virtual.Order) {
+// give applies a command with the leader's checks.
+func (r *drainRig) give(o virtual.Command) {
 	r.Helper()
 	next, err := r.table.Give(&o)
 	must.Do(r, err)
@@ -63,7 +63,7 @@ func (r *drainRig) fail(cause publish.MigrationCause) {
 	migration := &publish.Migration{Ordered: m.Since, To: m.Next, Phase: publish.MigrationPreparing}
 	r.reports[1] = publish.MachineReport{ID: 1, State: publish.MachineRuns, Move: move, Migration: migration}
 	expectNoOrder()
-	r.give(virtual.Order{Kind: virtual.OrderStay, Names: "db1", Host: "cn001", Version: m.Since})
+	r.give(virtual.Command{Kind: virtual.CommandStay, Names: "db1", Host: "cn001", Version: m.Since})
 	expectNoOrder()
 	*migration = publish.Migration{Ordered: m.Since, To: m.Next, Outcome: publish.MigrationStayed, Cause: cause, Why: move.Why}
 }
@@ -121,7 +121,7 @@ func TestDrainTriesEveryHost(t *testing.T) {
 // operator's migration, and reports the leader's refusal.
 func TestDrainReportsOnlyCurrentReasons(t *testing.T) {
 	r := newDrainRig(t)
-	move := virtual.Order{Kind: virtual.OrderMove, Names: "db1", To: "cn002"}
+	move := virtual.Command{Kind: virtual.CommandMove, Names: "db1", To: "cn002"}
 	r.give(move)
 	r.fail(publish.MigrationNotConverging)
 	r.drainer.reset() // The drain begins only now.
@@ -145,21 +145,22 @@ func TestDrainReportsOnlyCurrentReasons(t *testing.T) {
 // destination of a handover does not.
 func TestMigrationWithoutVMDIsCanceled(t *testing.T) {
 	r, source, destination := newDrainRig(t), blockedMigrations{}, blockedMigrations{}
-	check := func(b *blockedMigrations, node string, after time.Duration) []virtual.Order {
-		return b.cancelOrders(r.table, node, false, r.reports, r.now.Add(after))
+	check := func(b *blockedMigrations, node string, after time.Duration) []virtual.Command {
+		return b.cancelCommands(r.table, node, false, r.reports, r.now.Add(after))
 	}
 	check(&source, "cn001", 0)
-	r.give(virtual.Order{Kind: virtual.OrderMove, Names: "db1", To: "cn002"})
-	if orders := check(&source, "cn001", time.Second); orders != nil {
-		t.Errorf("a restart of rollcall-vmd caused %+v", orders)
+	r.give(virtual.Command{Kind: virtual.CommandMove, Names: "db1", To: "cn002"})
+	if commands := check(&source, "cn001", time.Second); commands != nil {
+		t.Errorf("a restart of rollcall-vmd caused %+v", commands)
 	}
-	if orders := check(&source, "cn001", time.Minute); len(orders) != 1 || orders[0].Kind != virtual.OrderStay || orders[0].Version != r.vm().Since {
-		t.Errorf("the source ordered %+v", orders)
+	if commands := check(&source, "cn001", time.Minute); len(commands) != 1 || commands[0].Kind != virtual.CommandStay ||
+		commands[0].Version != r.vm().Since {
+		t.Errorf("the source ordered %+v", commands)
 	}
-	r.give(virtual.Order{Kind: virtual.OrderMoved, Names: "db1", Host: "cn001", To: "cn002", Version: r.vm().Since})
+	r.give(virtual.Command{Kind: virtual.CommandMoved, Names: "db1", Host: "cn001", To: "cn002", Version: r.vm().Since})
 	check(&destination, "cn002", 0)
-	if orders := check(&destination, "cn002", time.Minute); orders != nil || !r.vm().Moving {
-		t.Errorf("the destination ordered %+v for %+v", orders, r.vm())
+	if commands := check(&destination, "cn002", time.Minute); commands != nil || !r.vm().Moving {
+		t.Errorf("the destination ordered %+v for %+v", commands, r.vm())
 	}
 }
 
@@ -176,7 +177,7 @@ func TestStatusNamesMissingVMD(t *testing.T) {
 // TestCancelSparesHandover checks for which reports an operator's request cancels a migration.
 func TestCancelSparesHandover(t *testing.T) {
 	r := newDrainRig(t)
-	r.give(virtual.Order{Kind: virtual.OrderMove, Names: "db1", To: "cn002"})
+	r.give(virtual.Command{Kind: virtual.CommandMove, Names: "db1", To: "cn002"})
 	for name, c := range map[string]struct {
 		report publish.MachineReport
 		want   int
@@ -186,8 +187,8 @@ func TestCancelSparesHandover(t *testing.T) {
 		"resuming":       {publish.MachineReport{Migration: &publish.Migration{Ordered: r.vm().Since - 1, Phase: publish.MigrationResuming}}, 0},
 		"no report":      {},
 	} {
-		if orders := cancelOrders(r.table, []string{"db"}, map[uint64]publish.MachineReport{1: c.report}); len(orders) != c.want {
-			t.Errorf("%s: got %+v", name, orders)
+		if commands := cancelCommands(r.table, []string{"db"}, map[uint64]publish.MachineReport{1: c.report}); len(commands) != c.want {
+			t.Errorf("%s: got %+v", name, commands)
 		}
 	}
 }
@@ -228,7 +229,7 @@ func TestDrainExplainsMigrationWithoutOutcome(t *testing.T) {
 		ID: 1, State: publish.MachineRuns, Move: &publish.MachineMove{Ordered: m.Since, Over: r.now, Why: "QEMU does not answer"},
 		Migration: &publish.Migration{Ordered: m.Since, To: m.Next, Phase: publish.MigrationPreparing},
 	}
-	r.give(virtual.Order{Kind: virtual.OrderStay, Names: "db1", Host: "cn001", Version: m.Since})
+	r.give(virtual.Command{Kind: virtual.CommandStay, Names: "db1", Host: "cn001", Version: m.Since})
 	for range 3600 {
 		r.now = r.now.Add(time.Second)
 		if len(r.drainer.next(&r.drainInput)) > 0 || r.drainer.reason(r.vm()) != "" {

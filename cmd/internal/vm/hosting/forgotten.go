@@ -139,8 +139,8 @@ func (s *Hosting) gatherClaims(ctx context.Context, top *view.Group, t *virtual.
 	return claims, silent
 }
 
-// clusterOf returns the virtual cluster that an order creates, changes or scales, and whether it gets new VMs.
-func clusterOf(o *virtual.Order, t *virtual.Table) (name string, grows bool) {
+// clusterOf returns the virtual cluster that a command creates, changes or scales, and whether it gets new VMs.
+func clusterOf(o *virtual.Command, t *virtual.Table) (name string, grows bool) {
 	name, count := o.Names, o.Count
 	if o.Spec != nil {
 		name, count = o.Spec.Name, o.Spec.Count
@@ -162,8 +162,8 @@ func (s *Hosting) unknownNamesakes(ctx context.Context, top *view.Group, cluster
 	return hostlist.Fold(slices.Compact(names))
 }
 
-// protectForgotten keeps the new VMs of an order away from the names, IDs and addresses of forgotten VMs.
-func protectForgotten(claims []claim, t *virtual.Table, network netip.Prefix, o *virtual.Order) error {
+// protectForgotten keeps the new VMs of a command away from the names, IDs and addresses of forgotten VMs.
+func protectForgotten(claims []claim, t *virtual.Table, network netip.Prefix, o *virtual.Command) error {
 	name, grows := clusterOf(o, t)
 	for _, c := range claims {
 		if grows && c.cluster.Name == name {
@@ -177,7 +177,7 @@ func protectForgotten(claims []claim, t *virtual.Table, network netip.Prefix, o 
 	return nil
 }
 
-// parallelAdoptions limits the orders that submitAdoptions submits at the same time.
+// parallelAdoptions limits the commands that submitAdoptions submits at the same time.
 const parallelAdoptions = 8
 
 // recoverVMs adds the forgotten VMs to the table. A VM that cannot be recovered does not hold up the others.
@@ -193,12 +193,12 @@ func (s *Hosting) recoverVMs(ctx context.Context, top *view.Group, o publish.Vir
 		return fmt.Errorf("recover VMs: %w", err)
 	}
 	winners, undecided := decideClaims(claims, o.To)
-	orders, blocked := adoptionsFor(s.Config.Node, winners, t, s.Config.Virtual.Addresses)
+	commands, blocked := adoptionsFor(s.Config.Node, winners, t, s.Config.Virtual.Addresses)
 	if !o.DryRun {
 		if err := s.releaseOutdated(ctx, winners, t); err != nil {
 			return fmt.Errorf("recover VMs: %w; their forgotten guests are unharmed, so repeat the command", err)
 		}
-		if err := s.submitAdoptions(ctx, orders); err != nil {
+		if err := s.submitAdoptions(ctx, commands); err != nil {
 			return err
 		}
 	}
@@ -215,7 +215,7 @@ func (s *Hosting) releaseOutdated(ctx context.Context, winners []claim, t *virtu
 	if len(names) == 0 {
 		return nil
 	}
-	if err := s.client.submit(ctx, &virtual.Order{Kind: virtual.OrderStop, Names: hostlist.Fold(names)}); err != nil {
+	if err := s.client.submit(ctx, &virtual.Command{Kind: virtual.CommandStop, Names: hostlist.Fold(names)}); err != nil {
 		return err
 	}
 	for _, name := range names {
@@ -226,10 +226,10 @@ func (s *Hosting) releaseOutdated(ctx context.Context, winners []claim, t *virtu
 	return nil
 }
 
-func (s *Hosting) submitAdoptions(ctx context.Context, orders []*virtual.Order) error {
+func (s *Hosting) submitAdoptions(ctx context.Context, commands []*virtual.Command) error {
 	var submitted errgroup.Group
 	submitted.SetLimit(parallelAdoptions)
-	for _, o := range orders {
+	for _, o := range commands {
 		submitted.Go(func() error { return s.client.submit(ctx, o) })
 	}
 	return submitted.Wait()
@@ -291,9 +291,9 @@ func decideClaims(claims []claim, preferred string) (winners []claim, undecided 
 	return winners, undecided
 }
 
-// adoptionsFor returns one order for each virtual cluster of the winners. It returns an error for each VM whose name,
+// adoptionsFor returns one command for each virtual cluster of the winners. It returns an error for each VM whose name,
 // ID or address belongs to another VM by now.
-func adoptionsFor(node string, winners []claim, t *virtual.Table, network netip.Prefix) (orders []*virtual.Order, blocked []error) {
+func adoptionsFor(node string, winners []claim, t *virtual.Table, network netip.Prefix) (commands []*virtual.Command, blocked []error) {
 	owners, keys := map[any]string{}, map[string]string{}
 	for c, m := range allVMs(t) {
 		name := c.MachineName(m)
@@ -321,7 +321,7 @@ func adoptionsFor(node string, winners []claim, t *virtual.Table, network netip.
 		byCluster[c.cluster.Name] = append(byCluster[c.cluster.Name], c.Claim)
 	}
 	for _, claims := range byCluster {
-		orders = append(orders, virtual.NewAdoption(node, claims))
+		commands = append(commands, virtual.NewAdoption(node, claims))
 	}
-	return orders, blocked
+	return commands, blocked
 }

@@ -41,7 +41,7 @@ func TestNewVMsAvoidForgottenOnes(t *testing.T) {
 	o := create(v, "web", 1)
 	must.Do(t, s.prepareForNewVMs(t.Context(), top, o))
 	o.Network = v.Network()
-	if _, m := applyOrder(t, v, top, s.Table(), o).Machine("web1"); m.ID != 3 {
+	if _, m := applyCommand(t, v, top, s.Table(), o).Machine("web1"); m.ID != 3 {
 		t.Errorf("a new VM gets the ID %d", m.ID)
 	}
 }
@@ -54,7 +54,7 @@ func TestNewVMIsMarkedIfAnyHostHasUnknownNamesake(t *testing.T) {
 	v, top := &s.Config.Virtual, s.Installed().Cluster.Top
 	o := create(v, "web", 2)
 	must.Do(t, s.prepareForNewVMs(t.Context(), top, o))
-	stored, err := virtual.Parse(applyOrder(t, v, top, s.Table().WithRecords(v.Addresses), o).Encode())
+	stored, err := virtual.Parse(applyCommand(t, v, top, s.Table().WithRecords(v.Addresses), o).Encode())
 	must.Do(t, err)
 	got := map[string]bool{}
 	for _, r := range recordsIn(stored, v) {
@@ -86,7 +86,7 @@ func TestRecoveryUpdatesOutdatedVM(t *testing.T) {
 	s.SetTable(s.Table().WithRecords(s.Config.Virtual.Addresses))
 	c, m := s.Table().Machine("mpi2")
 	report := &virtual.DiskReport{Identity: s.Table().RecordOf(c, m).Identity, Disk: virtual.Disk{Serial: 1, Shared: true}}
-	lost, err := s.Table().Give(&virtual.Order{Kind: virtual.OrderDisk, Names: "mpi2", Host: "cn002", Disk: report})
+	lost, err := s.Table().Give(&virtual.Command{Kind: virtual.CommandDisk, Names: "mpi2", Host: "cn002", Disk: report})
 	must.Do(t, err)
 	d := descriptionsFor(lost, "cn002")[0]
 	for _, d.Ahead = range []bool{false, true} {
@@ -137,12 +137,12 @@ func TestBlockedVMHoldsUpNoOther(t *testing.T) {
 	s := forgetVMs(t)
 	v, top := &s.Config.Virtual, s.Installed().Cluster.Top
 	claims, _ := s.gatherClaims(t.Context(), top, s.Table())
-	table := applyOrder(t, v, top, s.Table().WithRecords(v.Addresses), create(v, "web", 1))
-	orders, blocked := adoptionsFor("cn001", claims, table, v.Addresses)
-	if len(orders) != 1 || !strings.Contains(fmt.Sprint(blocked), "recover mpi1 from cn001: the present web1") {
-		t.Fatalf("the orders are %v, and the errors %v", orders, blocked)
+	table := applyCommand(t, v, top, s.Table().WithRecords(v.Addresses), create(v, "web", 1))
+	commands, blocked := adoptionsFor("cn001", claims, table, v.Addresses)
+	if len(commands) != 1 || !strings.Contains(fmt.Sprint(blocked), "recover mpi1 from cn001: the present web1") {
+		t.Fatalf("the orders are %v, and the errors %v", commands, blocked)
 	}
-	table, err := table.Give(orders[0])
+	table, err := table.Give(commands[0])
 	must.Do(t, err)
 	if diff := cmp.Diff([]virtual.Machine{{ID: 2, Number: 2, Disk: "cn002"}}, table.Cluster("mpi").Machines); diff != "" {
 		t.Errorf("the recovered VMs differ (-want +got):\n%s", diff)

@@ -100,7 +100,7 @@ func (s *Hosting) routeOf(scope rpc.Scope) survey.Route {
 // hostsInGroup returns the nodes of this node's group that have VMs assigned, even if they are out of the view.
 func (s *Hosting) hostsInGroup(own *snapshot.Host) []rules.Entry {
 	hosts := hostsOf(s.Table())
-	return slices.DeleteFunc(slices.Clone(own.Status.Group.Roster.Seats), func(e rules.Entry) bool { return !hosts[e.Name] })
+	return slices.DeleteFunc(slices.Clone(own.Status.Group.Roster.Entries), func(e rules.Entry) bool { return !hosts[e.Name] })
 }
 
 // Machines returns the status of the VMs in a scope of the cluster. It serves the queries of other daemons.

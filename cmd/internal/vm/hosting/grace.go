@@ -44,7 +44,8 @@ func (s *Hosting) explainWaits(t *virtual.Table, c *virtual.Cluster, described [
 	}
 }
 
-// explainWait returns why a VM waits for its last host, or "" if it only lacks capacity. members holds the nodes in the view.
+// explainWait returns why a VM waits for its last host, or "" if it only lacks capacity. members holds the nodes in the
+// view.
 func (s *Hosting) explainWait(t *virtual.Table, c *virtual.Cluster, m *virtual.Machine, members map[string]bool) (publish.WaitReason, string) {
 	r, name := t.RecordOf(c, m), c.MachineName(m)
 	isPresent, isLocal := members[m.Disk], r.MayHaveLocalDisk(c, s.Config.Virtual.Disks == "")

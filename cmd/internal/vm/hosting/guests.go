@@ -18,8 +18,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// explainSilence returns a note for a running VM whose own rollcalld does not answer, and "" if it has answered. The note
-// replaces the reason in the report, which holds console output if rollcall-vmd is of release 0.8 or older.
+// explainSilence returns a note for a running VM whose own rollcalld does not answer, and "" if it has answered. The
+// note replaces the reason in the report, which holds console output if rollcall-vmd is of release 0.8 or older.
 func explainSilence(r *publish.MachineReport) string {
 	if r.Holds != nil {
 		return ""

@@ -5,9 +5,9 @@ import (
 	"rollcall/view/publish"
 )
 
-// migrationOrders returns the orders with which this host ends the migrations that it takes part in. handover.go in
+// migrationCommands returns the commands with which this host ends the migrations that it takes part in. handover.go in
 // package virtual describes their sequence.
-func migrationOrders(node string, t *virtual.Table, reports map[uint64]publish.MachineReport) (orders []virtual.Order) {
+func migrationCommands(node string, t *virtual.Table, reports map[uint64]publish.MachineReport) (commands []virtual.Command) {
 	for c, m := range allVMs(t) {
 		if !m.Moving {
 			continue
@@ -17,20 +17,20 @@ func migrationOrders(node string, t *virtual.Table, reports map[uint64]publish.M
 			step = r.Handover.Step
 		}
 		hasFailed := r.Move != nil && r.Move.Ordered == m.Since
-		o := virtual.Order{Kind: virtual.OrderMoved, Names: c.MachineName(m), Host: m.Host, Version: m.Since}
+		o := virtual.Command{Kind: virtual.CommandMoved, Names: c.MachineName(m), Host: m.Host, Version: m.Since}
 		switch {
 		case m.Next == node && step == publish.HandoverReady:
 			o.To = node
 		case m.Host != node:
 			continue
 		case step == publish.HandoverTaken, hasFailed:
-			o.Kind = virtual.OrderStay
+			o.Kind = virtual.CommandStay
 		case step != publish.HandoverReturned:
 			continue
 		}
-		orders = append(orders, o)
+		commands = append(commands, o)
 	}
-	return orders
+	return commands
 }
 
 // isOnlyReady reports whether r is about the paused copy on a migration's destination. Such a report says nothing about

@@ -21,12 +21,12 @@ import (
 // TestHungVMDLosesItsWaitingVMs checks that a hang is reported first, and that the VMs are given away after a minute.
 func TestHungVMDLosesItsWaitingVMs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, hung, orders := newTestHosting(t), time.Now(), make(chan *virtual.Order, 1)
+		s, hung, orders := newTestHosting(t), time.Now(), make(chan *virtual.Command, 1)
 		s.readSilence = func() time.Duration { return time.Since(hung) }
 		s.client.waiting = map[uint64]chan<- string{}
 		s.client.offer = func(in protocol.HostInput) error {
 			select {
-			case orders <- in.Virtual.Order:
+			case orders <- in.Virtual.Command:
 			default:
 			}
 			return context.Canceled
@@ -42,7 +42,7 @@ func TestHungVMDLosesItsWaitingVMs(t *testing.T) {
 		}
 		o := <-orders
 		took := time.Since(hung)
-		if o.Kind != virtual.OrderAway || o.Names != "mpi1" || took < vmdAbsentLimit || took > vmdAbsentLimit+2*hostCheckInterval {
+		if o.Kind != virtual.CommandAway || o.Names != "mpi1" || took < vmdAbsentLimit || took > vmdAbsentLimit+2*hostCheckInterval {
 			t.Errorf("after %v, the host submits %+v", took, o)
 		}
 	})

@@ -1,8 +1,8 @@
 // Package hosting implements rollcalld's part in virtual clusters. It connects three parties: the operator, the table
 // of virtual clusters that the cluster has agreed on (package control/virtual), and the local rollcall-vmd.
 //
-// An order (virtual.Order) is a request to change that table. It is either an operator's command or a host's report on
-// its own VMs.
+// A command (virtual.Command) is a request to change that table. It is either an operator's command or a host's report
+// on its own VMs.
 //
 // Start reading at hosting.go. The other files cover:
 //
@@ -10,8 +10,8 @@
 //   - the connections to the rest of the daemon and to other hosts: part.go and rpcs.go
 //   - operator commands: commands.go, validate.go, move.go, hosts.go, disks.go, forgotten.go and console.go
 //   - the desired state that rollcall-vmd receives: desired.go
-//   - the orders and events that follow from this host's state: reports.go, records.go, events.go, availability.go and
-//     storage.go
+//   - the commands and events that follow from this host's state: reports.go, records.go, events.go, availability.go
+//     and storage.go
 //   - migration, draining and balancing: migration.go, handover.go, stranded.go, cancel.go, drain.go and balance.go
 //   - status for operators and metrics: gather.go, guests.go, status.go, grace.go and metrics.go
 package hosting
@@ -84,7 +84,7 @@ type Hosting struct {
 	guests map[uint64]*guestQuery
 	// frames holds the cumulative fence counters of all VMs that have run on this host.
 	frames     map[string]uint64
-	submitting bool // submitting is set while the orders of submitAsync are in flight.
+	submitting bool // submitting is set while the commands of submitAsync are in flight.
 	storage    storageStatus
 	recorder   diskRecorder
 }
@@ -136,7 +136,7 @@ func allVMs(t *virtual.Table) iter.Seq2[*virtual.Cluster, *virtual.Machine] {
 	}
 }
 
-// tableClient holds the agreed table, and submits orders that change it.
+// tableClient holds the agreed table, and submits commands that change it.
 type tableClient struct {
 	offer func(protocol.HostInput) error // offer passes an input to the daemon's event loop.
 
@@ -145,13 +145,13 @@ type tableClient struct {
 	changed wakeup.Signal // changed is raised whenever table is replaced.
 
 	mu sync.Mutex
-	// waiting maps the ID of each pending order to the channel that receives its outcome.
+	// waiting maps the ID of each pending command to the channel that receives its outcome.
 	waiting map[uint64]chan<- string
 }
 
-// submit submits an order and waits for its outcome. If it returns nil, the change is durable. If the outcome is
+// submit submits a command and waits for its outcome. If it returns nil, the change is durable. If the outcome is
 // unknown, the error says so.
-func (c *tableClient) submit(ctx context.Context, o *virtual.Order) error {
+func (c *tableClient) submit(ctx context.Context, o *virtual.Command) error {
 	id, done := rand.Uint64(), make(chan string, 1)
 	c.mu.Lock()
 	c.waiting[id] = done
@@ -161,7 +161,7 @@ func (c *tableClient) submit(ctx context.Context, o *virtual.Order) error {
 		delete(c.waiting, id)
 		c.mu.Unlock()
 	}()
-	if err := c.offer(protocol.HostInput{Virtual: &protocol.VirtualOrder{ID: id, Order: o}}); err != nil {
+	if err := c.offer(protocol.HostInput{Virtual: &protocol.VirtualCommand{ID: id, Command: o}}); err != nil {
 		return err
 	}
 	select {
@@ -175,7 +175,7 @@ func (c *tableClient) submit(ctx context.Context, o *virtual.Order) error {
 	}
 }
 
-// CompleteOrders passes the outcomes of orders to the callers that wait for them. The event loop calls it.
+// CompleteOrders passes the outcomes of commands to the callers that wait for them. The event loop calls it.
 func (s *Hosting) CompleteOrders(outcomes []protocol.VirtualOutcome) {
 	c := &s.client
 	c.mu.Lock()

@@ -36,7 +36,7 @@ func newTestHosting(t *testing.T) *Hosting {
 	s.AskForgotten = func(context.Context, string) ([]publish.VirtualDescription, error) { return nil, nil }
 	s.LocalDisks, s.RemoteDisks = &fakeDisks{}, fakeRemote{&fakeDisks{}}
 	in := s.Installed().Cluster.Top
-	s.SetTable(applyOrder(t, v, in, &virtual.Table{}, o))
+	s.SetTable(applyCommand(t, v, in, &virtual.Table{}, o))
 	return s
 }
 
@@ -108,8 +108,8 @@ func TestDiskIsKeptUntilVMRunsElsewhere(t *testing.T) {
 	right := fencingToken(moved.Home("cn001"))
 	runs := publish.MachineReport{ID: 1, State: publish.MachineRuns, Right: right}
 	reportedRunning := func(r publish.MachineReport) string {
-		for _, o := range ordersFromReports("cn001", moved, map[uint64]publish.MachineReport{1: r}) {
-			if o.Kind == virtual.OrderRun {
+		for _, o := range commandsFromReports("cn001", moved, map[uint64]publish.MachineReport{1: r}) {
+			if o.Kind == virtual.CommandRun {
 				return o.Names
 			}
 		}
@@ -161,7 +161,7 @@ func TestVMsAvoidHostAddresses(t *testing.T) {
 	taken := s.hostAddresses(t.Context(), s.Installed().Cluster.Top)
 	o := create(&s.Config.Virtual, "test", 1)
 	o.Taken = taken
-	must.Do(t, validateOrder(&s.Config.Virtual, true, s.Table(), s.Installed().Cluster.Top, o))
+	must.Do(t, validateCommand(&s.Config.Virtual, true, s.Table(), s.Installed().Cluster.Top, o))
 	o.Network = s.Config.Virtual.Network()
 	next, err := s.Table().Give(o)
 	must.Do(t, err)
@@ -283,14 +283,14 @@ func TestHostChecksWaitForFirstCluster(t *testing.T) {
 	})
 }
 
-// TestAvailabilityOrders checks which VMs an unavailable host gives up, and that it releases a VM only after the VM has
-// exited.
-func TestAvailabilityOrders(t *testing.T) {
+// TestAvailabilityCommands checks which VMs an unavailable host gives up, and that it releases a VM only after the VM
+// has exited.
+func TestAvailabilityCommands(t *testing.T) {
 	s := newTestHosting(t)
 	free := s.Table()
-	stopped, err := free.Give(&virtual.Order{Kind: virtual.OrderStop, Names: "mpi"})
+	stopped, err := free.Give(&virtual.Command{Kind: virtual.CommandStop, Names: "mpi"})
 	must.Do(t, err)
-	away, err := free.Give(&virtual.Order{Kind: virtual.OrderAway, Host: "cn001"})
+	away, err := free.Give(&virtual.Command{Kind: virtual.CommandAway, Host: "cn001"})
 	must.Do(t, err)
 	for _, c := range []struct {
 		what               string
@@ -311,7 +311,7 @@ func TestAvailabilityOrders(t *testing.T) {
 		{"a running rollcall-vmd reports the exit itself", stopped, true, true, false, ""},
 	} {
 		var kinds []string
-		for _, o := range availabilityOrders(c.table, "cn001", c.named, c.there, &fakeLocalState{c.there, map[uint64]bool{1: c.runs}}) {
+		for _, o := range availabilityCommands(c.table, "cn001", c.named, c.there, &fakeLocalState{c.there, map[uint64]bool{1: c.runs}}) {
 			kinds = append(kinds, fmt.Sprint(o.Kind, " ", o.Names))
 		}
 		if got := strings.Join(kinds, " "); got != c.want {

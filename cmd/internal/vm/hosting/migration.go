@@ -16,11 +16,11 @@ import (
 	"rollcall/view/publish"
 )
 
-// checkMigration returns an error if a drain or move order is impossible with this configuration.
-func checkMigration(v *config.Virtual, t *virtual.Table, o *virtual.Order) error {
+// checkMigration returns an error if a drain or move command is impossible with this configuration.
+func checkMigration(v *config.Virtual, t *virtual.Table, o *virtual.Command) error {
 	names, _ := hostlist.Expand(o.Names) // Table.Give reports a malformed list.
 	switch {
-	case o.Kind == virtual.OrderDrain, o.Kind == virtual.OrderUndrain:
+	case o.Kind == virtual.CommandDrain, o.Kind == virtual.CommandUndrain:
 		for _, name := range names {
 			// A host may have been removed from the configuration while it was drained.
 			if !slices.Contains(v.Hosts, name) && !isDrained(t, name) {
@@ -28,7 +28,7 @@ func checkMigration(v *config.Virtual, t *virtual.Table, o *virtual.Order) error
 			}
 		}
 		return nil
-	case o.Kind != virtual.OrderMove || o.To == "":
+	case o.Kind != virtual.CommandMove || o.To == "":
 		return nil
 	case v.Driver != config.DriverQEMU:
 		return fmt.Errorf("move VMs to %.80s: live migration requires driver = \"qemu\", but the VMs run under libvirt", o.To)
@@ -108,7 +108,7 @@ func (s *Hosting) explainUndrainable(c *virtual.Cluster, t *virtual.Table, descr
 			m.Stays = "it has a local disk"
 			continue
 		}
-		o := &virtual.Order{Kind: virtual.OrderMove, Names: m.Name, Host: m.Host}
+		o := &virtual.Command{Kind: virtual.CommandMove, Names: m.Name, Host: m.Host}
 		if next, err := t.Give(o); err == nil {
 			if err := next.Stays(o, hostsIn(&s.Config.Virtual, in.Cluster.Top, t)); err != nil {
 				m.Stays = "no other eligible host has capacity" + describeUnusableHosts(&s.Config.Virtual, t, in.Cluster.Top, m.Host)

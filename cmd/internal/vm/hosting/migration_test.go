@@ -12,15 +12,15 @@ import (
 	"rollcall/view/publish"
 )
 
-// TestBothHostsLearnOfMigration checks the desired state on the source and the destination, and the orders that report
-// the outcome.
+// TestBothHostsLearnOfMigration checks the desired state on the source and the destination, and the commands that
+// report the outcome.
 func TestBothHostsLearnOfMigration(t *testing.T) {
 	s := newTestHosting(t)
 	v := &s.Config.Virtual
 	v.Driver, v.Port = config.DriverQEMU, 7748
 	in := s.Installed().Cluster.Top
 	original := s.Table()
-	give := func(o virtual.Order) {
+	give := func(o virtual.Command) {
 		t.Helper()
 		next, err := s.Table().Give(&o)
 		must.Do(t, err)
@@ -32,12 +32,12 @@ func TestBothHostsLearnOfMigration(t *testing.T) {
 		must.Do(t, err)
 		return d
 	}
-	give(virtual.Order{Kind: virtual.OrderMove, Names: "mpi2", To: "cn001"})
+	give(virtual.Command{Kind: virtual.CommandMove, Names: "mpi2", To: "cn001"})
 	if d := hosted(); len(d.Coming) != 1 || strings.Join(d.Coming[0].Here, " ") != "mpi2" || len(d.Ways) != 0 {
 		t.Errorf("incoming mpi2: got %+v", d)
 	}
 	s.SetTable(original)
-	give(virtual.Order{Kind: virtual.OrderMove, Names: "mpi1", To: "cn002"})
+	give(virtual.Command{Kind: virtual.CommandMove, Names: "mpi1", To: "cn002"})
 	d := hosted()
 	if way := d.Ways["cn002"]; len(d.Coming) != 0 || !strings.HasSuffix(way, ":7748") || !d.Clusters[0].Machines[0].Moving {
 		t.Errorf("outgoing mpi1: got %+v", d)
@@ -45,13 +45,13 @@ func TestBothHostsLearnOfMigration(t *testing.T) {
 	m := d.Clusters[0].Machines[0]
 	for _, why := range []string{"no route to host", ""} { // A source never moves the VM by itself.
 		over := publish.MachineReport{ID: m.ID, State: publish.MachinePaused, Move: &publish.MachineMove{Ordered: m.Ordered, Why: why}}
-		orders := migrationOrders("cn001", s.Table(), map[uint64]publish.MachineReport{m.ID: over})
-		if len(orders) != 1 || orders[0].Kind != virtual.OrderStay || orders[0].Version != m.Ordered {
-			t.Errorf("outcome %q produced %+v", why, orders)
+		commands := migrationCommands("cn001", s.Table(), map[uint64]publish.MachineReport{m.ID: over})
+		if len(commands) != 1 || commands[0].Kind != virtual.CommandStay || commands[0].Version != m.Ordered {
+			t.Errorf("outcome %q produced %+v", why, commands)
 		}
 		over.Move.Ordered--
-		if orders := migrationOrders("cn001", s.Table(), map[uint64]publish.MachineReport{m.ID: over}); orders != nil {
-			t.Errorf("the outcome of an earlier migration produced %+v", orders)
+		if commands := migrationCommands("cn001", s.Table(), map[uint64]publish.MachineReport{m.ID: over}); commands != nil {
+			t.Errorf("the outcome of an earlier migration produced %+v", commands)
 		}
 	}
 	reports := map[uint64]publish.MachineReport{m.ID: {ID: m.ID, State: publish.MachineRuns}}
@@ -65,7 +65,7 @@ func TestBothHostsLearnOfMigration(t *testing.T) {
 func TestDrainWithLibvirtIsExplained(t *testing.T) {
 	s := newTestHosting(t)
 	s.Config.Virtual.Driver = config.DriverLibvirt
-	drained, err := s.Table().Give(&virtual.Order{Kind: virtual.OrderDrain, Names: "cn001"})
+	drained, err := s.Table().Give(&virtual.Command{Kind: virtual.CommandDrain, Names: "cn001"})
 	must.Do(t, err)
 	described := describeVMs(new(virtual.Table), &drained.Clusters[0], s.Config.Virtual.Addresses, nil)
 	s.explainUndrainable(&drained.Clusters[0], drained, described)
@@ -79,7 +79,7 @@ func TestDrainWithoutDestinationIsExplained(t *testing.T) {
 	s := newTestHosting(t)
 	v := &s.Config.Virtual
 	v.Driver, v.Hosts = config.DriverQEMU, append(v.Hosts, "cn099")
-	drained, err := s.Table().Give(&virtual.Order{Kind: virtual.OrderDrain, Names: "cn[001-002]"})
+	drained, err := s.Table().Give(&virtual.Command{Kind: virtual.CommandDrain, Names: "cn[001-002]"})
 	must.Do(t, err)
 	drained = drained.Place(hostsIn(v, s.Installed().Cluster.Top, drained))
 	described := describeVMs(new(virtual.Table), &drained.Clusters[0], v.Addresses, nil)
@@ -97,7 +97,7 @@ func TestCheckMigration(t *testing.T) {
 	table := *s.Table()
 	table.Clusters = append([]virtual.Cluster{}, table.Clusters...)
 	table.Clusters[0].Image = "/images/disk.qcow2"
-	o := &virtual.Order{Kind: virtual.OrderMove, Names: "mpi1", To: "cn002"}
+	o := &virtual.Command{Kind: virtual.CommandMove, Names: "mpi1", To: "cn002"}
 	if err := checkMigration(v, &table, o); err == nil || !strings.Contains(err.Error(), "has a local disk") {
 		t.Errorf("with a local disk: %v", err)
 	}
@@ -109,10 +109,10 @@ func TestCheckMigration(t *testing.T) {
 	if err := checkMigration(v, &table, o); err == nil {
 		t.Error("the migration of a libvirt VM was accepted")
 	}
-	if err := checkMigration(v, &table, &virtual.Order{Kind: virtual.OrderDrain, Names: "cn009"}); err == nil {
+	if err := checkMigration(v, &table, &virtual.Command{Kind: virtual.CommandDrain, Names: "cn009"}); err == nil {
 		t.Error("draining a node that is not a VM host was accepted")
 	}
-	undrain := &virtual.Order{Kind: virtual.OrderUndrain, Names: "cn009"}
+	undrain := &virtual.Command{Kind: virtual.CommandUndrain, Names: "cn009"}
 	if err := checkMigration(v, &table, undrain); err == nil {
 		t.Error("undraining a node that is not a VM host was accepted")
 	}
@@ -131,7 +131,7 @@ func TestBalancerEvensOutLoadOnce(t *testing.T) {
 		{Home: virtual.Home{Name: "cn002", Incarnation: 2}, CPUs: 8, Memory: 8 << 30},
 	}
 	now, b, reports := time.Now(), &balancer{}, map[uint64]publish.MachineReport{}
-	give := func(o virtual.Order) {
+	give := func(o virtual.Command) {
 		t.Helper()
 		next, err := b.table.Give(&o)
 		must.Do(t, err)
@@ -150,7 +150,7 @@ func TestBalancerEvensOutLoadOnce(t *testing.T) {
 	}
 	b.table = new(virtual.Table)
 	b.setHosts(hosts[:1], now)
-	give(virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{Name: "mpi", Count: 4, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30}})
+	give(virtual.Command{Kind: virtual.CommandCreate, Spec: &virtual.Spec{Name: "mpi", Count: 4, Kernel: "/vmlinuz", CPUs: 1, Memory: 1 << 30}})
 	for _, m := range b.table.Clusters[0].Machines {
 		reports[m.ID] = publish.MachineReport{ID: m.ID, State: publish.MachineRuns}
 	}
@@ -166,16 +166,16 @@ func TestBalancerEvensOutLoadOnce(t *testing.T) {
 	reports[2] = publish.MachineReport{
 		ID: 2, State: publish.MachineRuns, Move: &publish.MachineMove{Ordered: m.Since, Why: "no route to host", Over: now},
 	}
-	give(virtual.Order{Kind: virtual.OrderStay, Names: "mpi2", Host: "cn001", Version: m.Since})
+	give(virtual.Command{Kind: virtual.CommandStay, Names: "mpi2", Host: "cn001", Version: m.Since})
 	for _, name := range []string{"mpi3", "mpi4"} {
 		expect("after the migration of mpi2 failed", name)
 		_, m := b.table.Machine(name)
-		give(virtual.Order{Kind: virtual.OrderMoved, Names: name, Host: "cn001", Version: m.Since})
+		give(virtual.Command{Kind: virtual.CommandMoved, Names: name, Host: "cn001", Version: m.Since})
 	}
 	expect("with two VMs on each host", "")
-	give(virtual.Order{Kind: virtual.OrderMove, Names: "mpi4", To: "cn001"})
+	give(virtual.Command{Kind: virtual.CommandMove, Names: "mpi4", To: "cn001"})
 	_, m = b.table.Machine("mpi4")
-	give(virtual.Order{Kind: virtual.OrderMoved, Names: "mpi4", Host: "cn002", Version: m.Since})
+	give(virtual.Command{Kind: virtual.CommandMoved, Names: "mpi4", Host: "cn002", Version: m.Since})
 	expect("after an operator moved one VM back", "")
 
 	back := slices.Clone(hosts)

@@ -30,20 +30,21 @@ func namedVMs(t *virtual.Table, list string) (vms []string) {
 // moveAnywhere carries out a move without a destination.
 func (s *Hosting) moveAnywhere(ctx context.Context, top *view.Group, list string, dryRun bool) error {
 	t := s.Table()
-	orders, err := planMoves(&s.Config.Virtual, t, hostsIn(&s.Config.Virtual, top, t), list)
-	for i := 0; i < len(orders) && err == nil && !dryRun; i++ {
-		err = s.client.submit(ctx, &orders[i])
+	commands, err := planMoves(&s.Config.Virtual, t, hostsIn(&s.Config.Virtual, top, t), list)
+	for i := 0; i < len(commands) && err == nil && !dryRun; i++ {
+		err = s.client.submit(ctx, &commands[i])
 	}
 	return err
 }
 
-// planMoves returns the orders that take the VMs in a hostlist off their hosts: a live migration to the best other host
-// for each VM that runs, and the end of the wait for each VM that has no host. It fails if any VM could lose its disk.
-func planMoves(v *config.Virtual, t *virtual.Table, hosts []virtual.Host, list string) (orders []virtual.Order, _ error) {
+// planMoves returns the commands that take the VMs in a hostlist off their hosts: a live migration to the best other
+// host for each VM that runs, and the end of the wait for each VM that has no host. It fails if any VM could lose its
+// disk.
+func planMoves(v *config.Virtual, t *virtual.Table, hosts []virtual.Host, list string) (commands []virtual.Command, _ error) {
 	byDestination := map[string][]string{}
 	for _, name := range namedVMs(t, list) {
 		c, m := t.Machine(name)
-		o := virtual.Order{Kind: virtual.OrderMove, Names: name}
+		o := virtual.Command{Kind: virtual.CommandMove, Names: name}
 		switch isPortable := new(t.RecordOf(c, m)).IsPortable(c); {
 		case m.Stopped:
 			return nil, fmt.Errorf("%s is stopped, so there is nothing to move", name)
@@ -72,14 +73,14 @@ func planMoves(v *config.Virtual, t *virtual.Table, hosts []virtual.Host, list s
 		t, byDestination[o.To] = next, append(byDestination[o.To], name)
 	}
 	for _, to := range slices.Sorted(maps.Keys(byDestination)) {
-		orders = append(orders, virtual.Order{Kind: virtual.OrderMove, Names: hostlist.Fold(byDestination[to]), To: to})
+		commands = append(commands, virtual.Command{Kind: virtual.CommandMove, Names: hostlist.Fold(byDestination[to]), To: to})
 	}
-	return orders, nil
+	return commands, nil
 }
 
-// checkDiskDecision returns an error if an OrderAbandon or an OrderAccept names no VM that waits for that decision.
-func checkDiskDecision(t *virtual.Table, o *virtual.Order) error {
-	if o.Kind != virtual.OrderAbandon && o.Kind != virtual.OrderAccept {
+// checkDiskDecision returns an error if a CommandAbandon or a CommandAccept names no VM that waits for that decision.
+func checkDiskDecision(t *virtual.Table, o *virtual.Command) error {
+	if o.Kind != virtual.CommandAbandon && o.Kind != virtual.CommandAccept {
 		return nil
 	}
 	applies := false
@@ -88,7 +89,7 @@ func checkDiskDecision(t *virtual.Table, o *virtual.Order) error {
 		r := t.RecordOf(c, m)
 		waitsForDisk := !m.Stopped && m.Host != "" && r.Marks.Has(virtual.MarkUnusable)
 		waitsForHost := !m.Stopped && m.Host == "" && m.Disk != ""
-		if o.Kind == virtual.OrderAbandon {
+		if o.Kind == virtual.CommandAbandon {
 			applies = applies || waitsForDisk || waitsForHost
 		} else {
 			applies = applies || waitsForDisk && !r.Marks.Has(virtual.MarkMissing)
@@ -97,7 +98,7 @@ func checkDiskDecision(t *virtual.Table, o *virtual.Order) error {
 	switch {
 	case applies:
 		return nil
-	case o.Kind == virtual.OrderAbandon:
+	case o.Kind == virtual.CommandAbandon:
 		return fmt.Errorf("abandon the disks of %.200s: no such VM waits for its disk: start it if it is stopped, or see rollcall vc show", o.Names)
 	}
 	return fmt.Errorf("accept the disks of %.200s: no such VM waits with an older disk in its place: see rollcall vc show", o.Names)

@@ -13,15 +13,15 @@ import (
 	"rollcall/tests/must"
 )
 
-// tableWithDisks returns a table in which db1 has a shared disk on cn001, db2 a local one on cn002, and db3 an unrecorded
-// one on cn003. The host cn004 has no VM.
+// tableWithDisks returns a table in which db1 has a shared disk on cn001, db2 a local one on cn002, and db3 an
+// unrecorded one on cn003. The host cn004 has no VM.
 func tableWithDisks(t *testing.T) (*virtual.Table, []virtual.Host) {
 	var hosts []virtual.Host
 	for i := range 4 {
 		hosts = append(hosts, virtual.Host{Name: fmt.Sprintf("cn%03d", i+1), Incarnation: 1, CPUs: 1, Memory: 8 << 30})
 	}
 	spec := &virtual.Spec{Name: "db", Count: 3, Image: "/i", CPUs: 1, Memory: 1 << 30, Wait: virtual.WaitForever}
-	table, err := new(virtual.Table).WithRecords(netip.Prefix{}).Give(&virtual.Order{Kind: virtual.OrderCreate, Spec: spec, Key: "key"})
+	table, err := new(virtual.Table).WithRecords(netip.Prefix{}).Give(&virtual.Command{Kind: virtual.CommandCreate, Spec: spec, Key: "key"})
 	must.Do(t, err)
 	table = withReport(t, table.Place(hosts), "db1", virtual.DiskReport{Disk: virtual.Disk{Serial: 1, Shared: true}})
 	return withReport(t, table, "db2", virtual.DiskReport{Disk: virtual.Disk{Serial: 1}}), hosts
@@ -30,7 +30,7 @@ func tableWithDisks(t *testing.T) (*virtual.Table, []virtual.Host) {
 func withReport(t *testing.T, table *virtual.Table, name string, report virtual.DiskReport) *virtual.Table {
 	c, m := table.Machine(name)
 	report.Identity = table.RecordOf(c, m).Identity
-	table, err := table.Give(&virtual.Order{Kind: virtual.OrderDisk, Names: name, Host: m.Host, Disk: &report})
+	table, err := table.Give(&virtual.Command{Kind: virtual.CommandDisk, Names: name, Host: m.Host, Disk: &report})
 	must.Do(t, err)
 	return table
 }
@@ -42,14 +42,14 @@ func TestMoveWithoutHostLosesNoDisk(t *testing.T) {
 		table *virtual.Table
 		hosts []virtual.Host
 		names string
-		want  []virtual.Order
+		want  []virtual.Command
 		err   string
 	}{
-		{running, hosts, "db1", []virtual.Order{{Kind: virtual.OrderMove, Names: "db1", To: "cn004"}}, ""},
+		{running, hosts, "db1", []virtual.Command{{Kind: virtual.CommandMove, Names: "db1", To: "cn004"}}, ""},
 		{running, hosts[:3], "db1", nil, "no other eligible host has capacity"},
 		{running, hosts, "db2", nil, "db2 cannot move"},
 		{running, hosts, "db", nil, "db2 cannot move"},
-		{waiting, hosts[3:], "db1", []virtual.Order{{Kind: virtual.OrderMove, Names: "db1"}}, ""},
+		{waiting, hosts[3:], "db1", []virtual.Command{{Kind: virtual.CommandMove, Names: "db1"}}, ""},
 		{waiting, hosts[3:], "db2", nil, "rollcall vc disks abandon db2"},
 		{waiting, hosts[3:], "db3", nil, "rollcall vc disks abandon db3"},
 	} {
@@ -74,8 +74,8 @@ func TestDecisionOnDiskNeedsWaitingVM(t *testing.T) {
 		"its disk is older":   {withReport(t, running, "db2", virtual.DiskReport{Unusable: true}), true, true},
 		"its disk is missing": {withReport(t, running, "db2", virtual.DiskReport{Unusable: true, Missing: true}), true, false},
 	} {
-		for kind, want := range map[virtual.OrderKind]bool{virtual.OrderAbandon: c.abandon, virtual.OrderAccept: c.accept} {
-			if err := checkDiskDecision(c.table, &virtual.Order{Kind: kind, Names: "db2"}); (err == nil) != want {
+		for kind, want := range map[virtual.CommandKind]bool{virtual.CommandAbandon: c.abandon, virtual.CommandAccept: c.accept} {
+			if err := checkDiskDecision(c.table, &virtual.Command{Kind: kind, Names: "db2"}); (err == nil) != want {
 				t.Errorf("if %s, %s gives %v, want success: %v", name, kind, err, want)
 			}
 		}

@@ -14,8 +14,8 @@ import (
 	"rollcall/view/publish"
 )
 
-// rollcall-vmd receives the table's records, and reports on the disks that it has. The daemon submits an order whenever
-// the two differ.
+// rollcall-vmd receives the table's records, and reports on the disks that it has. The daemon submits a command
+// whenever the two differ.
 
 // identityText converts an identity to the form in which it is published.
 func identityText(i virtual.Identity) publish.VirtualIdentity {
@@ -37,7 +37,8 @@ func recordsIn(t *virtual.Table, v *config.Virtual) publish.VirtualRecords {
 	var before virtual.Record
 	for c, m := range allVMs(t) {
 		r := t.RecordOf(c, m)
-		// No operator has chosen a time for a VM that its host has given up, or that waits while a renamed host still runs it.
+		// No operator has chosen a time for a VM that its host has given up, or that waits while a renamed host still
+		// runs it.
 		if (m.Stopped && m.Failed.Hosts > 0) || (!m.Stopped && m.Host == "") {
 			r.Shutdown = shutdownSeconds(v)
 		}
@@ -74,8 +75,8 @@ func describeRecord(d *publish.VirtualMachine, c *virtual.Cluster, r *virtual.Re
 // diskRecorder is a host's state for recording its disks. Hosting.mu guards it.
 type diskRecorder struct {
 	reports []publish.MachineReport // reports holds the latest reports of rollcall-vmd that describe a disk.
-	// submitting is set while orders are in flight. They have a queue of their own, so that they never delay
-	// the other orders.
+	// submitting is set while commands are in flight. They have a queue of their own, so that they never delay
+	// the other commands.
 	submitting bool
 	retryAt    time.Time
 }
@@ -83,22 +84,22 @@ type diskRecorder struct {
 // recordRetry is the delay after the cluster has not accepted a report on a disk.
 const recordRetry = 5 * time.Second
 
-// recordDisks submits the orders that follow from the latest reports on disks. The caller must hold s.mu.
+// recordDisks submits the commands that follow from the latest reports on disks. The caller must hold s.mu.
 func (s *Hosting) recordDisks() {
 	r := &s.recorder
 	if r.submitting || time.Now().Before(r.retryAt) {
 		return
 	}
-	orders := diskOrders(s.Table(), s.Config.Node, s.Config.Virtual.Hosts, r.reports)
-	if r.submitting = len(orders) > 0; !r.submitting {
+	commands := diskCommands(s.Table(), s.Config.Node, s.Config.Virtual.Hosts, r.reports)
+	if r.submitting = len(commands) > 0; !r.submitting {
 		return
 	}
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), submitTimeout)
 		defer cancel()
 		var retryAt time.Time
-		for i := range orders {
-			if s.client.submit(ctx, &orders[i]) != nil {
+		for i := range commands {
+			if s.client.submit(ctx, &commands[i]) != nil {
 				retryAt = time.Now().Add(recordRetry)
 			}
 		}
@@ -108,9 +109,9 @@ func (s *Hosting) recordDisks() {
 	}()
 }
 
-// diskOrders returns the orders that make the table agree with a host's reports on its disks. hosts lists the
-// configured VM hosts. VMs with equal reports share an order.
-func diskOrders(t *virtual.Table, node string, hosts []string, reports []publish.MachineReport) (orders []virtual.Order) {
+// diskCommands returns the commands that make the table agree with a host's reports on its disks. hosts lists the
+// configured VM hosts. VMs with equal reports share a command.
+func diskCommands(t *virtual.Table, node string, hosts []string, reports []publish.MachineReport) (commands []virtual.Command) {
 	if t.Records == nil || len(reports) == 0 {
 		return nil
 	}
@@ -120,35 +121,35 @@ func diskOrders(t *virtual.Table, node string, hosts []string, reports []publish
 	}
 	for c, m := range allVMs(t) {
 		for _, d := range byID[m.ID] {
-			o, due := diskOrder(t.RecordOf(c, m), m, node, hosts, d)
+			o, due := diskCommand(t.RecordOf(c, m), m, node, hosts, d)
 			if !due || c.Image == "" && d.Retained {
 				continue
 			}
-			i := slices.IndexFunc(orders, func(e virtual.Order) bool { return e.Kind == o.Kind && e.To == o.To && *e.Disk == *o.Disk })
+			i := slices.IndexFunc(commands, func(e virtual.Command) bool { return e.Kind == o.Kind && e.To == o.To && *e.Disk == *o.Disk })
 			if i < 0 {
-				i, orders = len(orders), append(orders, o)
+				i, commands = len(commands), append(commands, o)
 			}
-			orders[i].Names = strings.TrimPrefix(orders[i].Names+","+c.MachineName(m), ",")
+			commands[i].Names = strings.TrimPrefix(commands[i].Names+","+c.MachineName(m), ",")
 		}
 	}
-	return orders
+	return commands
 }
 
-// diskOrder returns the order, without Names, for a report on a disk of the VM m with the record r. due is false if
+// diskCommand returns the command, without Names, for a report on a disk of the VM m with the record r. due is false if
 // the order would change nothing, or must not be given.
-func diskOrder(r virtual.Record, m *virtual.Machine, node string, hosts []string, d *publish.MachineDisk) (_ virtual.Order, due bool) {
+func diskCommand(r virtual.Record, m *virtual.Machine, node string, hosts []string, d *publish.MachineDisk) (_ virtual.Command, due bool) {
 	report := &virtual.DiskReport{
 		Identity: r.Identity, Disk: virtual.Disk(d.VirtualDisk), Ran: d.Ran && !m.Stopped, Blank: d.Blank, From: d.From,
 		Retained: d.Retained, Unusable: d.Unusable, Missing: d.Missing,
 	}
-	o, expectedOn := virtual.Order{Kind: virtual.OrderDisk, Host: node, Disk: report}, m.DiskHost()
+	o, expectedOn := virtual.Command{Kind: virtual.CommandDisk, Host: node, Disk: report}, m.DiskHost()
 	// As long as the expected host may have the disk, this one could be a clone with an outdated copy.
 	isVacant := !slices.Contains(hosts, expectedOn) || r.Marks.Has(virtual.MarkMissing)
 	switch {
 	case d.Identity != identityText(r.Identity), d.Retained && expectedOn == node:
 		return o, false
 	case d.Retained && (isVacant || m.Host == node && !m.Stopped): // A copy serves the VM better than a blank disk.
-		o.Kind, o.To, report.Blank = virtual.OrderFound, expectedOn, !isVacant || d.Serial != r.Disk.Serial
+		o.Kind, o.To, report.Blank = virtual.CommandFound, expectedOn, !isVacant || d.Serial != r.Disk.Serial
 		return o, o.Finds(&r, m)
 	}
 	return o, r.WithReport(report, node, m) != r

@@ -20,9 +20,9 @@ func withRecords(t *testing.T) *Hosting {
 	return s
 }
 
-func (s *Hosting) give(t *testing.T, orders ...virtual.Order) {
+func (s *Hosting) give(t *testing.T, commands ...virtual.Command) {
 	t.Helper()
-	for _, o := range orders {
+	for _, o := range commands {
 		next, err := s.Table().Give(&o)
 		must.Do(t, err)
 		s.SetTable(next)
@@ -37,8 +37,8 @@ func diskReport(s *Hosting, id uint64, d publish.MachineDisk) []publish.MachineR
 func TestGuestThatItsHostGivesUpGetsTimeToShutDown(t *testing.T) {
 	s := withRecords(t)
 	s.Config.Virtual.ShutdownTimeout = time.Minute
-	s.give(t, virtual.Order{Kind: virtual.OrderAway, Names: "mpi1", Host: "cn001", Version: s.Table().Version, Why: virtual.NotNamed},
-		virtual.Order{Kind: virtual.OrderStop, Names: "mpi2"})
+	s.give(t, virtual.Command{Kind: virtual.CommandAway, Names: "mpi1", Host: "cn001", Version: s.Table().Version, Why: virtual.NotNamed},
+		virtual.Command{Kind: virtual.CommandStop, Names: "mpi2"})
 	records := recordsIn(s.Table(), &s.Config.Virtual)
 	if got := []uint32{records.Find(1).Shutdown, records.Find(2).Shutdown}; !slices.Equal(got, []uint32{60, 0}) {
 		t.Errorf("the guests get %v seconds, want 60, and the 0 that the operator asked for", got)
@@ -50,8 +50,8 @@ func TestLostDataShowsUntilDismissed(t *testing.T) {
 	report := func(d publish.MachineDisk) (events []protocol.Event) {
 		reports := diskReport(s, 1, d)
 		events = vmEvents(s.Table(), map[uint64]publish.MachineReport{}, map[uint64]publish.MachineReport{1: reports[0]}, time.Time{})
-		s.give(t, diskOrders(s.Table(), "cn001", nil, reports)...)
-		if again := diskOrders(s.Table(), "cn001", nil, reports); len(again) > 0 {
+		s.give(t, diskCommands(s.Table(), "cn001", nil, reports)...)
+		if again := diskCommands(s.Table(), "cn001", nil, reports); len(again) > 0 {
 			t.Errorf("the host repeats %+v", again)
 		}
 		return events
@@ -63,7 +63,7 @@ func TestLostDataShowsUntilDismissed(t *testing.T) {
 	if events := report(blank); len(events) != 1 || events[0].Kind != protocol.EventVMLostData || s.CountLostData()["mpi"] != 1 {
 		t.Errorf("the events are %+v, and the metric is %v", events, s.CountLostData())
 	}
-	s.give(t, virtual.Order{Kind: virtual.OrderDismiss, Names: "mpi"})
+	s.give(t, virtual.Command{Kind: virtual.CommandDismiss, Names: "mpi"})
 	if events := report(blank); len(events) > 0 || len(s.LostData()) > 0 {
 		t.Errorf("after the dismissal, the events are %+v and %v lost data", events, s.LostData())
 	}
@@ -72,20 +72,20 @@ func TestLostDataShowsUntilDismissed(t *testing.T) {
 func TestCloneDoesNotTakeTheDiskOfItsOriginal(t *testing.T) {
 	s := withRecords(t)
 	first := publish.MachineDisk{VirtualDisk: publish.VirtualDisk{Serial: 1}}
-	s.give(t, diskOrders(s.Table(), "cn001", nil, diskReport(s, 1, first))...)
+	s.give(t, diskCommands(s.Table(), "cn001", nil, diskReport(s, 1, first))...)
 	first.Retained = true
 	claims := func(hosts ...string) bool {
-		orders := diskOrders(s.Table(), "clone", hosts, diskReport(s, 1, first))
-		return len(orders) > 0 && orders[0].Kind == virtual.OrderFound
+		commands := diskCommands(s.Table(), "clone", hosts, diskReport(s, 1, first))
+		return len(commands) > 0 && commands[0].Kind == virtual.CommandFound
 	}
 	if claims("cn001", "clone") || !claims("clone") {
 		t.Error("a host must claim a disk exactly if the disk's former host name is no longer configured")
 	}
-	s.give(t, diskOrders(s.Table(), "cn001", nil, diskReport(s, 1, publish.MachineDisk{Unusable: true}))...)
+	s.give(t, diskCommands(s.Table(), "cn001", nil, diskReport(s, 1, publish.MachineDisk{Unusable: true}))...)
 	if claims("cn001", "clone") {
 		t.Error("a clone claims the disk because the image is missing")
 	}
-	s.give(t, diskOrders(s.Table(), "cn001", nil, diskReport(s, 1, publish.MachineDisk{Missing: true}))...)
+	s.give(t, diskCommands(s.Table(), "cn001", nil, diskReport(s, 1, publish.MachineDisk{Missing: true}))...)
 	if !claims("cn001", "clone") {
 		t.Error("a host does not claim a disk that the host with its former name misses")
 	}
@@ -99,12 +99,12 @@ func (l tapsOnly) VMRunning(id uint64) bool { return slices.Contains(l, id) }
 
 func TestVMWithTapIsNotReleased(t *testing.T) {
 	s := withRecords(t)
-	s.give(t, virtual.Order{Kind: virtual.OrderStop, Names: "mpi1"})
+	s.give(t, virtual.Command{Kind: virtual.CommandStop, Names: "mpi1"})
 	for _, taps := range []tapsOnly{{1}, nil} {
 		s.Local = taps
-		orders := ordersFromReports("cn001", s.Table(), s.withUnreportedTaps(s.Table(), map[uint64]publish.MachineReport{}, nil))
-		if len(orders)+len(taps) != 1 {
-			t.Errorf("with the taps %v, the host gives the orders %+v", taps, orders)
+		commands := commandsFromReports("cn001", s.Table(), s.withUnreportedTaps(s.Table(), map[uint64]publish.MachineReport{}, nil))
+		if len(commands)+len(taps) != 1 {
+			t.Errorf("with the taps %v, the host gives the orders %+v", taps, commands)
 		}
 	}
 }
@@ -113,13 +113,13 @@ func TestHostReportsFaultsAndStableRuns(t *testing.T) {
 	s := withRecords(t)
 	_, m := s.Table().Machine("mpi1")
 	m.Since, m.Failed = 1, virtual.Failure{Hosts: 1, Last: "cn002"}
-	for want, r := range map[virtual.OrderKind]publish.MachineReport{
-		"":                  {State: publish.MachineRuns, Since: time.Now()},
-		virtual.OrderStable: {State: publish.MachineRuns, Since: time.Now().Add(-time.Hour)},
-		virtual.OrderFail:   {State: publish.MachineFailed, GivenUp: true, Ordered: 1},
-		virtual.OrderYield:  {State: publish.MachineFailed, GivenUp: true, Ordered: 1, HostFault: true},
+	for want, r := range map[virtual.CommandKind]publish.MachineReport{
+		"":                    {State: publish.MachineRuns, Since: time.Now()},
+		virtual.CommandStable: {State: publish.MachineRuns, Since: time.Now().Add(-time.Hour)},
+		virtual.CommandFail:   {State: publish.MachineFailed, GivenUp: true, Ordered: 1},
+		virtual.CommandYield:  {State: publish.MachineFailed, GivenUp: true, Ordered: 1, HostFault: true},
 	} {
-		if got := append(failureOrders("cn001", s.Table(), map[uint64]publish.MachineReport{1: r}), virtual.Order{})[0].Kind; got != want {
+		if got := append(failureCommands("cn001", s.Table(), map[uint64]publish.MachineReport{1: r}), virtual.Command{})[0].Kind; got != want {
 			t.Errorf("%+v leads to %q, want %q", r, got, want)
 		}
 	}

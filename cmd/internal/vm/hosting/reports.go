@@ -18,8 +18,8 @@ func (s *Hosting) copyReports() map[uint64]publish.MachineReport {
 	return maps.Clone(s.reports)
 }
 
-// Report records the reports of rollcall-vmd and submits the orders that follow from them, such as releasing a stopped
-// VM that has exited, or stopping a VM on which this host has given up.
+// Report records the reports of rollcall-vmd and submits the commands that follow from them, such as releasing a
+// stopped VM that has exited, or stopping a VM on which this host has given up.
 func (s *Hosting) Report(machines []publish.MachineReport) error {
 	reports := make(map[uint64]publish.MachineReport, len(machines))
 	var disks []publish.MachineReport
@@ -48,7 +48,7 @@ func (s *Hosting) Report(machines []publish.MachineReport) error {
 	}
 	s.reports, s.descriptions = reports, descriptions
 	maps.DeleteFunc(s.guests, func(id uint64, _ *guestQuery) bool { _, reported := reports[id]; return !reported })
-	s.submitAsync(ordersFromReports(s.Config.Node, t, withTaps))
+	s.submitAsync(commandsFromReports(s.Config.Node, t, withTaps))
 	s.recorder.reports = disks
 	s.recordDisks()
 	s.Raise()
@@ -74,12 +74,12 @@ func (s *Hosting) withUnreportedTaps(
 	return all
 }
 
-// submitAsync submits this host's orders in the background. If earlier orders are still in flight it drops the new
+// submitAsync submits this host's commands in the background. If earlier commands are still in flight it drops the new
 // ones, which the next report or host check will produce again. The caller must hold s.mu.
-func (s *Hosting) submitAsync(orders []virtual.Order) {
-	if len(orders) > 0 && !s.submitting {
+func (s *Hosting) submitAsync(commands []virtual.Command) {
+	if len(commands) > 0 && !s.submitting {
 		s.submitting = true
-		go s.submitAll(orders)
+		go s.submitAll(commands)
 	}
 }
 
@@ -133,41 +133,43 @@ func takenOverVMs(t *virtual.Table, node string, reports map[uint64]publish.Mach
 // provenUptime is how long a VM on which another host gave up must run here before that host may set its disk aside.
 const provenUptime = time.Minute
 
-// ordersFromReports returns the orders with which a host informs the cluster of what its reports show.
-func ordersFromReports(node string, t *virtual.Table, reports map[uint64]publish.MachineReport) (orders []virtual.Order) {
+// commandsFromReports returns the commands with which a host informs the cluster of what its reports show.
+func commandsFromReports(node string, t *virtual.Table, reports map[uint64]publish.MachineReport) (commands []virtual.Command) {
 	if ended := releasableVMs(t, node, reports); len(ended) > 0 {
-		orders = append(orders, virtual.Order{Kind: virtual.OrderRelease, Names: strings.Join(ended, ","), Host: node, Version: t.Version})
+		commands = append(commands, virtual.Command{Kind: virtual.CommandRelease, Names: strings.Join(ended, ","), Host: node, Version: t.Version})
 	}
-	orders = append(orders, failureOrders(node, t, reports)...)
-	orders = append(orders, migrationOrders(node, t, reports)...)
+	commands = append(commands, failureCommands(node, t, reports)...)
+	commands = append(commands, migrationCommands(node, t, reports)...)
 	if moved := takenOverVMs(t, node, reports); len(moved) > 0 {
-		orders = append(orders, virtual.Order{Kind: virtual.OrderRun, Names: strings.Join(moved, ","), Host: node, Version: t.Home(node).Incarnation})
+		commands = append(commands, virtual.Command{
+			Kind: virtual.CommandRun, Names: strings.Join(moved, ","), Host: node, Version: t.Home(node).Incarnation,
+		})
 	}
-	return orders
+	return commands
 }
 
-// failureOrders returns the orders with which a host gives up on VMs, and with which it ends the count of failures of
-// VMs that run stably.
-func failureOrders(node string, t *virtual.Table, reports map[uint64]publish.MachineReport) (orders []virtual.Order) {
+// failureCommands returns the commands with which a host gives up on VMs, and with which it ends the count of failures
+// of VMs that run stably.
+func failureCommands(node string, t *virtual.Table, reports map[uint64]publish.MachineReport) (commands []virtual.Command) {
 	for c, m := range allVMs(t) {
 		if m.Stopped || m.Host != node {
 			continue
 		}
-		r, o := reports[m.ID], virtual.Order{Names: c.MachineName(m), Host: node, Version: m.Since}
-		add := func(kind virtual.OrderKind) { o.Kind = kind; orders = append(orders, o) }
+		r, o := reports[m.ID], virtual.Command{Names: c.MachineName(m), Host: node, Version: m.Since}
+		add := func(kind virtual.CommandKind) { o.Kind = kind; commands = append(commands, o) }
 		switch {
 		case r.GivenUp && r.Ordered == m.Since:
 			o.Why = shortReason(r.Why)
 			if r.HostFault {
-				add(virtual.OrderYield)
+				add(virtual.CommandYield)
 			} else {
-				add(virtual.OrderFail)
+				add(virtual.CommandFail)
 			}
 		case m.Failed.Hosts > 0 && r.State == publish.MachineRuns && time.Since(r.Since) > vmhost.StableUptime:
-			add(virtual.OrderStable)
+			add(virtual.CommandStable)
 		}
 	}
-	return orders
+	return commands
 }
 
 // shortReason reduces a reason to its last line, as printable UTF-8 of at most virtual.WhyMax bytes, which the table
@@ -184,12 +186,12 @@ func shortReason(reason string) string {
 	return strings.ToValidUTF8(reason[max(0, len(reason)-virtual.WhyMax):], "")
 }
 
-// submitAll submits orders one by one. It ignores failures, because the next report produces the same orders again.
-func (s *Hosting) submitAll(orders []virtual.Order) {
+// submitAll submits commands one by one. It ignores failures, because the next report produces the same orders again.
+func (s *Hosting) submitAll(commands []virtual.Command) {
 	ctx, cancel := context.WithTimeout(context.Background(), submitTimeout)
 	defer cancel()
-	for i := range orders {
-		_ = s.client.submit(ctx, &orders[i])
+	for i := range commands {
+		_ = s.client.submit(ctx, &commands[i])
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

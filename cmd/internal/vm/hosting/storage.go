@@ -33,7 +33,7 @@ func (s *Hosting) ReportStorage(r publish.StorageReport) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.storage = storageStatus{r, time.Now()}
-	s.submitAsync(s.storageOrders(s.Table()))
+	s.submitAsync(s.storageCommands(s.Table()))
 }
 
 // StorageProblem returns why this host cannot use the shared storage or the image directory, or "" if it can. known is
@@ -47,9 +47,9 @@ func (s *Hosting) StorageProblem() (problem string, known bool) {
 	return cmp.Or(s.storage.Problem, s.storage.ImageProblem), true
 }
 
-// storageOrders returns the orders that report a change in this host's access to the shared storage, and that give up
-// the VMs which wait for it. The caller must hold s.mu, and must know that rollcall-vmd is running.
-func (s *Hosting) storageOrders(t *virtual.Table) []virtual.Order {
+// storageCommands returns the commands that report a change in this host's access to the shared storage, and that give
+// up the VMs which wait for it. The caller must hold s.mu, and must know that rollcall-vmd is running.
+func (s *Hosting) storageCommands(t *virtual.Table) []virtual.Command {
 	node, status := s.Config.Node, s.storage
 	if time.Since(status.received) > storageReportLife {
 		if time.Since(s.started) < storageReportLife {
@@ -59,7 +59,7 @@ func (s *Hosting) storageOrders(t *virtual.Table) []virtual.Order {
 	}
 	if status.Problem == "" {
 		if t.LacksStorage(node) {
-			return []virtual.Order{{Kind: virtual.OrderBack, Host: virtual.StorageOf(node)}}
+			return []virtual.Command{{Kind: virtual.CommandBack, Host: virtual.StorageOf(node)}}
 		}
 		return nil
 	}
@@ -73,8 +73,8 @@ func (s *Hosting) storageOrders(t *virtual.Table) []virtual.Order {
 	if time.Since(status.Since) < storageGrace || t.LacksStorage(node) && len(giveUp) == 0 {
 		return nil
 	}
-	return []virtual.Order{{
-		Kind: virtual.OrderAway, Host: virtual.StorageOf(node), Names: strings.Join(giveUp, ","), Version: t.Version,
+	return []virtual.Command{{
+		Kind: virtual.CommandAway, Host: virtual.StorageOf(node), Names: strings.Join(giveUp, ","), Version: t.Version,
 		Why: "it could not use the shared storage; rollcall status on that host shows the cause",
 	}}
 }

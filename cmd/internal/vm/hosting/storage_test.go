@@ -9,10 +9,10 @@ import (
 	"rollcall/view/publish"
 )
 
-func TestStorageOrders(t *testing.T) {
+func TestStorageCommands(t *testing.T) {
 	s := newTestHosting(t)
 	healthy := s.Table()
-	marked, err := healthy.Give(&virtual.Order{Kind: virtual.OrderAway, Host: virtual.StorageOf("cn001")})
+	marked, err := healthy.Give(&virtual.Command{Kind: virtual.CommandAway, Host: virtual.StorageOf("cn001")})
 	must.Do(t, err)
 	now, earlier := time.Now(), time.Now().Add(-time.Hour)
 	hung := publish.StorageReport{Problem: "it hangs", Since: earlier}
@@ -36,7 +36,7 @@ func TestStorageOrders(t *testing.T) {
 	} {
 		s.storage, s.started, s.reports = c.status, c.started, map[uint64]publish.MachineReport{1: {ID: 1, NeedsStorage: c.waits}}
 		got := ""
-		for _, o := range s.storageOrders(c.table) {
+		for _, o := range s.storageCommands(c.table) {
 			_, err := c.table.Give(&o)
 			must.Do(t, err)
 			got += string(o.Kind) + " " + o.Names

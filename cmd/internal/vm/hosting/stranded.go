@@ -18,7 +18,7 @@ import (
 //
 // The daemon may give a VM back only if this host's copy has never run and never will (V1, V7). The record proves the
 // first part. For the second, the daemon stores a return marker and withholds the VM from any later rollcall-vmd, which
-// then discards the copy. The marker is a file because the order may take effect after the daemon has restarted.
+// then discards the copy. The marker is a file because the command may take effect after the daemon has restarted.
 
 // These are the stages in rollcall-vmd's record of a migration on which the daemon can act.
 const (
@@ -70,23 +70,23 @@ func (s *Hosting) beginReturn(t *virtual.Table, c *virtual.Cluster, m *virtual.M
 	return disk.Replace(path, []byte(content), 0o600) == nil
 }
 
-// strandedOrders returns the orders that end the stranded handovers to this host. vmdGone is set if rollcall-vmd has
-// been absent for longer than a restart takes.
-func (s *Hosting) strandedOrders(t *virtual.Table, vmdGone bool) (orders []virtual.Order) {
+// strandedCommands returns the commands that end the stranded handovers to this host. vmdGone is set if rollcall-vmd
+// has been absent for longer than a restart takes.
+func (s *Hosting) strandedCommands(t *virtual.Table, vmdGone bool) (commands []virtual.Command) {
 	for c, m := range allVMs(t) {
 		if m.Host != s.Config.Node || !m.InHandover() {
 			continue
 		}
-		o := virtual.Order{Names: c.MachineName(m), Host: m.Host, Version: m.Since}
+		o := virtual.Command{Names: c.MachineName(m), Host: m.Host, Version: m.Since}
 		switch {
 		case s.isReturning(t, m), vmdGone && s.beginReturn(t, c, m):
-			o.Kind = virtual.OrderMoved
+			o.Kind = virtual.CommandMoved
 		case vmdGone && s.handoverStage(c, m) == stageArrived:
-			o.Kind = virtual.OrderStay
+			o.Kind = virtual.CommandStay
 		default:
 			continue
 		}
-		orders = append(orders, o)
+		commands = append(commands, o)
 	}
-	return orders
+	return commands
 }

@@ -34,10 +34,10 @@ func TestStrandedHandoverEnds(t *testing.T) {
 		migration        uint64
 		stage            string
 		vmdGone, vmdBack bool
-		want             virtual.OrderKind
+		want             virtual.CommandKind
 	}{
-		{"the guest has never run", 10, "received", true, false, virtual.OrderMoved},
-		{"the guest runs", 10, "arrived", true, false, virtual.OrderStay},
+		{"the guest has never run", 10, "received", true, false, virtual.CommandMoved},
+		{"the guest runs", 10, "arrived", true, false, virtual.CommandStay},
 		{"the guest may have run", 10, "starting", true, false, ""},
 		{"the record is of another migration", 8, "received", true, false, ""},
 		{"rollcall-vmd is restarting", 10, "received", false, false, ""},
@@ -45,8 +45,8 @@ func TestStrandedHandoverEnds(t *testing.T) {
 	} {
 		s := newHandoverHosting(t, c.migration, c.stage)
 		s.Local = &fakeLocalState{vmdRunning: c.vmdBack}
-		var got virtual.OrderKind
-		for _, o := range s.strandedOrders(s.Table(), c.vmdGone) {
+		var got virtual.CommandKind
+		for _, o := range s.strandedCommands(s.Table(), c.vmdGone) {
 			got += o.Kind
 		}
 		if got != c.want {
@@ -57,8 +57,8 @@ func TestStrandedHandoverEnds(t *testing.T) {
 		d, err := restarted.Hosted()
 		must.Do(t, err)
 		assigned := len(d.Clusters) > 0 && slices.Contains(d.Clusters[0].Here, "mpi1")
-		repeated := restarted.strandedOrders(restarted.Table(), false)
-		if returned := c.want == virtual.OrderMoved; assigned == returned || (len(repeated) > 0) != returned {
+		repeated := restarted.strandedCommands(restarted.Table(), false)
+		if returned := c.want == virtual.CommandMoved; assigned == returned || (len(repeated) > 0) != returned {
 			t.Errorf("%s: after a restart, rollcall-vmd gets the VM: %v, and the daemon submits %+v", c.what, assigned, repeated)
 		}
 	}
@@ -71,8 +71,8 @@ func TestStorageProblemSparesHandover(t *testing.T) {
 		s := newHandoverHosting(t, 10, stage)
 		s.reports = map[uint64]publish.MachineReport{1: {ID: 1, NeedsStorage: true}}
 		s.storage = storageStatus{publish.StorageReport{Problem: "it hangs", Since: time.Now().Add(-time.Hour)}, time.Now()}
-		if orders := s.storageOrders(s.Table()); len(orders) != 1 || orders[0].Names != want {
-			t.Errorf("in the stage %s, the destination submits %+v, want it to give up %q", stage, orders, want)
+		if commands := s.storageCommands(s.Table()); len(commands) != 1 || commands[0].Names != want {
+			t.Errorf("in the stage %s, the destination submits %+v, want it to give up %q", stage, commands, want)
 		}
 	}
 }

@@ -19,17 +19,17 @@ import (
 	"rollcall/view/publish"
 )
 
-// validateOrder returns an error if this node can already see that an order would fail, so that no part of it takes
+// validateCommand returns an error if this node can already see that a command would fail, so that no part of it takes
 // effect. The leader later repeats the checks that depend only on the table. top is the latest view, and isHost is
 // whether this node is a VM host.
-func validateOrder(v *config.Virtual, isHost bool, t *virtual.Table, top *view.Group, o *virtual.Order) error {
+func validateCommand(v *config.Virtual, isHost bool, t *virtual.Table, top *view.Group, o *virtual.Command) error {
 	withNetwork := *o
 	withNetwork.Network = v.Network()
 	count := o.Count
 	if o.Spec != nil {
 		count = o.Spec.Count
 	}
-	if count > publish.VirtualMachinesMax && o.Kind != virtual.OrderStop {
+	if count > publish.VirtualMachinesMax && o.Kind != virtual.CommandStop {
 		return fmt.Errorf("%s a virtual cluster: %d VMs requested, but at most %d are allowed", o.Kind, count, publish.VirtualMachinesMax)
 	}
 	next, err := t.Give(&withNetwork)
@@ -52,9 +52,9 @@ func validateOrder(v *config.Virtual, isHost bool, t *virtual.Table, top *view.G
 	return cmp.Or(next.Stays(&withNetwork, hostsIn(v, top, t)), next.Crowds(t, hostsIn(v, top, t)))
 }
 
-// neededFiles returns specs with the files that must exist for an order. They include an image only if the order creates
-// disks from it. Existing disks use their kept images, so the original may be gone.
-func neededFiles(t *virtual.Table, o *virtual.Order) (specs []virtual.Spec) {
+// neededFiles returns specs with the files that must exist for a command. They include an image only if the command
+// creates disks from it. Existing disks use their kept images, so the original may be gone.
+func neededFiles(t *virtual.Table, o *virtual.Command) (specs []virtual.Spec) {
 	if o.Spec != nil {
 		needed, c := *o.Spec, t.Cluster(o.Spec.Name)
 		if c != nil && c.Image == needed.Image && c.Disk == needed.Disk && needed.Count <= c.Count {
@@ -67,8 +67,8 @@ func neededFiles(t *virtual.Table, o *virtual.Order) (specs []virtual.Spec) {
 		if c == nil {
 			continue
 		}
-		grows := o.Kind == virtual.OrderScale && o.Count > c.Count
-		if grows || o.Kind == virtual.OrderAbandon {
+		grows := o.Kind == virtual.CommandScale && o.Count > c.Count
+		if grows || o.Kind == virtual.CommandAbandon {
 			specs = append(specs, virtual.Spec{Name: c.Name, Image: c.Image, Disk: c.Disk, Kernel: c.Kernel})
 		}
 	}

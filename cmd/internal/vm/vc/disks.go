@@ -191,7 +191,8 @@ func (a *app) changeDisks(ctx context.Context, r publish.DiskRequest, names []st
 	return nil
 }
 
-// restoreAttempts lets a restore outlast the default time for a shutdown, although the daemon ends each request after 30 s.
+// restoreAttempts lets a restore outlast the default time for a shutdown, although the daemon ends each request after
+// 30 s.
 const restoreAttempts = 3
 
 func (a *app) changeDisk(ctx context.Context, r publish.DiskRequest, d *publish.RetainedDisk) error {

@@ -52,8 +52,8 @@ immediately, provided that they have shared disks or none. The command never cos
 	return c
 }
 
-// move live-migrates the VMs in a hostlist to a host, or to any hosts if to is empty. It cancels the migrations if it is
-// interrupted or times out.
+// move live-migrates the VMs in a hostlist to a host, or to any hosts if to is empty. It cancels the migrations if it
+// is interrupted or times out.
 func (a *app) move(ctx context.Context, list, to string) error {
 	names, err := hostlist.Expand(list)
 	if err != nil {

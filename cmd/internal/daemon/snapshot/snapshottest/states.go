@@ -36,7 +36,7 @@ func OneGroup() (*snapshot.State, *rules.Register, *rules.Time) {
 	}
 	seen := &snapshot.Host{At: now, Register: *r, Status: protocol.HostStatus{Group: protocol.Status{
 		Role: "leader", Instance: 2, Leader: "cn001",
-		Roster: &rules.Roster{Seats: []rules.Entry{seat(0, "cn001"), seat(1, "cn002"), seat(2, "cn003"), seat(3, "cn004"), seat(4, "cn005")}},
+		Roster: &rules.Roster{Entries: []rules.Entry{seat(0, "cn001"), seat(1, "cn002"), seat(2, "cn003"), seat(3, "cn004"), seat(4, "cn005")}},
 		Past:   []protocol.Past{{Name: "cn005", State: view.Left}},
 	}}}
 	seen.Status.Group.States[1] = view.Stale
@@ -44,7 +44,7 @@ func OneGroup() (*snapshot.State, *rules.Register, *rules.Time) {
 	seen.Asking.Round = 20
 	seen.Members = []snapshot.Member{{
 		Slot: 2, Round: 15, Keys: rules.KeyIDs{0x10, 0x21}, Wire: [2]int{1, 2},
-		EchoAt: 800 * rules.Time(time.Millisecond), DaemonAgeMS: rules.NoAgent,
+		ReplyAt: 800 * rules.Time(time.Millisecond), DaemonAgeMS: rules.NoDaemon,
 	}}
 	b.SetHost(seen)
 	v := &view.View{Cluster: "tofu", Instance: 2, Group: 4, Epoch: 7, Leader: "cn001"}
@@ -65,7 +65,7 @@ func TwoGroups() *snapshot.State {
 	b.Config.RPC = netip.MustParseAddrPort("10.0.0.1:7746")
 	b.Config.Contacts = []string{"contact:1", "contact:2", "contact:3"}
 	seen := b.Host()
-	seen.Status.Group.Roster.Seats[1].RPC = "cn002:1"
+	seen.Status.Group.Roster.Entries[1].RPC = "cn002:1"
 	seen.Status.Group.Leader = "cn002"
 	in := func(group uint16, names ...string) *view.Group {
 		v := &view.View{Cluster: "tofu", Instance: 2, Group: group, Epoch: 3}
@@ -82,7 +82,7 @@ func TwoGroups() *snapshot.State {
 // MakeVoter makes the node of TwoGroups a voter at level 1.
 func MakeVoter(b *snapshot.State) {
 	above := &b.Host().Status.Places[rules.SeatAt(1)]
-	above.Roster = &rules.Roster{Seats: []rules.Entry{
+	above.Roster = &rules.Roster{Entries: []rules.Entry{
 		{Slot: 4, Peer: rules.Peer{Name: "cn002", RPC: "cn002:1"}},
 		{Slot: 5, Peer: rules.Peer{Name: "dn001", RPC: "dn001:1"}},
 		{Slot: 6, Peer: rules.Peer{Name: "en001", RPC: "never"}}, // Group 6 is no longer in the view.
@@ -122,7 +122,7 @@ func ThreeGroups(node string, above bool) *snapshot.State {
 	roster := func(names ...string) (r *rules.Roster, members rules.Bitmap) {
 		r = &rules.Roster{}
 		for slot, name := range names {
-			r.Seats = append(r.Seats, rules.Entry{Slot: uint16(slot), Peer: rules.Peer{Name: name, RPC: name + ":1"}})
+			r.Entries = append(r.Entries, rules.Entry{Slot: uint16(slot), Peer: rules.Peer{Name: name, RPC: name + ":1"}})
 			members.Set(uint16(slot))
 		}
 		return r, members

@@ -10,79 +10,80 @@ import (
 	"rollcall/view/hostlist"
 )
 
-// OrderKind is the type of an Order.
-type OrderKind string
+// CommandKind is the type of a Command.
+type CommandKind string
 
-// These are the kinds of order. Order.Names is a hostlist of VMs and clusters, such as mpi[3-5],test. The name of a
+// These are the kinds of command. Command.Names is a hostlist of VMs and clusters, such as mpi[3-5],test. The name of a
 // cluster stands for all of its VMs.
 const (
-	// OrderCreate creates the cluster that Spec describes. It fails if the cluster exists with a different spec.
-	OrderCreate OrderKind = "create"
-	// OrderApply creates the cluster that Spec describes, or updates it to match. If Count is not 0, the order fails
+	// CommandCreate creates the cluster that Spec describes. It fails if the cluster exists with a different spec.
+	CommandCreate CommandKind = "create"
+	// CommandApply creates the cluster that Spec describes, or updates it to match. If Count is not 0, the command fails
 	// unless the cluster has that many VMs, so that it never undoes a command that its sender has not seen.
-	OrderApply OrderKind = "apply"
-	// OrderScale resizes the one cluster in Names to Count VMs. It removes the VMs with the highest numbers, and adds
+	CommandApply CommandKind = "apply"
+	// CommandScale resizes the one cluster in Names to Count VMs. It removes the VMs with the highest numbers, and adds
 	// VMs with the lowest free numbers.
-	OrderScale OrderKind = "scale"
-	OrderStart OrderKind = "start" // OrderStart starts the VMs in Names.
-	// OrderStop stops the VMs in Names. Their guests get Count seconds to shut down.
-	OrderStop OrderKind = "stop"
-	// OrderDelete deletes the VMs in Names. A cluster is deleted only if it is named itself. Unknown names are ignored.
-	OrderDelete OrderKind = "delete"
-	// OrderMove live-migrates the VMs in Names to the host To. If To is empty, the only effect is that each VM with a
-	// shared disk or none stops waiting for its last host. A host may also submit the order for its own VMs by setting
+	CommandScale CommandKind = "scale"
+	CommandStart CommandKind = "start" // CommandStart starts the VMs in Names.
+	// CommandStop stops the VMs in Names. Their guests get Count seconds to shut down.
+	CommandStop CommandKind = "stop"
+	// CommandDelete deletes the VMs in Names. A cluster is deleted only if it is named itself. Unknown names are ignored.
+	CommandDelete CommandKind = "delete"
+	// CommandMove live-migrates the VMs in Names to the host To. If To is empty, the only effect is that each VM with a
+	// shared disk or none stops waiting for its last host. A host may also submit the command for its own VMs by setting
 	// Host. An empty To then means any other host, for draining, and a non-empty To requests a balancing move.
-	OrderMove OrderKind = "move"
-	// OrderAbandon lets the VMs in Names start from their images if they wait for their disks, or for the hosts of those.
-	OrderAbandon OrderKind = "abandon"
-	// OrderAccept lets the VMs in Names start with the disks in their places, although those may be outdated.
-	OrderAccept OrderKind = "accept"
-	// OrderDrain marks the hosts in Names as drained. They get no new VMs and migrate their VMs away.
-	OrderDrain   OrderKind = "drain"
-	OrderUndrain OrderKind = "undrain" // OrderUndrain lets the hosts in Names get VMs again.
-	// OrderRelease reports that the stopped VMs in Names have exited on Host. It requires Version.
-	OrderRelease OrderKind = "release"
-	// OrderFail reports that Host cannot keep the VMs in Names running. It requires Version and Why.
-	OrderFail OrderKind = "fail"
-	// OrderAway reports that Host cannot start any VMs at present, and gives up the VMs in Names. It requires Version
+	CommandMove CommandKind = "move"
+	// CommandAbandon lets the VMs in Names start from their images if they wait for their disks, or for the hosts of
+	// those.
+	CommandAbandon CommandKind = "abandon"
+	// CommandAccept lets the VMs in Names start with the disks in their places, although those may be outdated.
+	CommandAccept CommandKind = "accept"
+	// CommandDrain marks the hosts in Names as drained. They get no new VMs and migrate their VMs away.
+	CommandDrain   CommandKind = "drain"
+	CommandUndrain CommandKind = "undrain" // CommandUndrain lets the hosts in Names get VMs again.
+	// CommandRelease reports that the stopped VMs in Names have exited on Host. It requires Version.
+	CommandRelease CommandKind = "release"
+	// CommandFail reports that Host cannot keep the VMs in Names running. It requires Version and Why.
+	CommandFail CommandKind = "fail"
+	// CommandAway reports that Host cannot start any VMs at present, and gives up the VMs in Names. It requires Version
 	// and Why.
-	OrderAway OrderKind = "away"
-	OrderBack OrderKind = "back" // OrderBack reports that Host can start VMs again.
-	// OrderMoved reports that Host has paused the VMs in Names and transferred them to Next. It requires Version. If
+	CommandAway CommandKind = "away"
+	CommandBack CommandKind = "back" // CommandBack reports that Host can start VMs again.
+	// CommandMoved reports that Host has paused the VMs in Names and transferred them to Next. It requires Version. If
 	// To names Next, Host keeps its paused copies until Next reports again (see handover.go).
-	OrderMoved OrderKind = "moved"
-	// OrderStay reports that the VMs in Names stay on Host, which ends their migration. It requires Version.
-	OrderStay OrderKind = "stay"
-	// OrderRun reports that Host runs the VMs in Names, so their previous hosts need not keep their disks in place. It
+	CommandMoved CommandKind = "moved"
+	// CommandStay reports that the VMs in Names stay on Host, which ends their migration. It requires Version.
+	CommandStay CommandKind = "stay"
+	// CommandRun reports that Host runs the VMs in Names, so their previous hosts need not keep their disks in place. It
 	// requires Version.
-	OrderRun OrderKind = "run"
+	CommandRun CommandKind = "run"
 
-	// OrderRestore stops the VMs in Names, and records that the disk to use from now on is on the host To.
-	OrderRestore OrderKind = "restore"
+	// CommandRestore stops the VMs in Names, and records that the disk to use from now on is on the host To.
+	CommandRestore CommandKind = "restore"
 
-	// OrderDisk reports the state of the disks of the VMs in Names on Host. It requires Disk.
-	OrderDisk OrderKind = "disk"
-	// OrderFound reports that Host has the newest disks of the VMs in Names, which the table expects on the host To,
+	// CommandDisk reports the state of the disks of the VMs in Names on Host. It requires Disk.
+	CommandDisk CommandKind = "disk"
+	// CommandFound reports that Host has the newest disks of the VMs in Names, which the table expects on the host To,
 	// for example because To is its former name. It requires Disk.
-	OrderFound OrderKind = "found"
-	// OrderDismiss clears Record.Lost of the VMs in Names.
-	OrderDismiss OrderKind = "dismiss"
-	// OrderStable reports that the VMs in Names have run stably on Host, so earlier failures no longer count. It
+	CommandFound CommandKind = "found"
+	// CommandDismiss clears Record.Lost of the VMs in Names.
+	CommandDismiss CommandKind = "dismiss"
+	// CommandStable reports that the VMs in Names have run stably on Host, so earlier failures no longer count. It
 	// requires Version.
-	OrderStable OrderKind = "stable"
-	// OrderYield is like OrderFail, but the fault is that of Host, so it does not count towards FailuresMax.
-	OrderYield OrderKind = "yield"
-	// OrderAdopt adds VMs that the table has forgotten, or knows only with an older disk. Use NewAdoption to create it.
-	OrderAdopt OrderKind = "adopt"
+	CommandStable CommandKind = "stable"
+	// CommandYield is like CommandFail, but the fault is that of Host, so it does not count towards FailuresMax.
+	CommandYield CommandKind = "yield"
+	// CommandAdopt adds VMs that the table has forgotten, or knows only with an older disk. Use NewAdoption to create it.
+	CommandAdopt CommandKind = "adopt"
 )
 
-// Order is a request to change the table. It is a command from an operator or, if Host is set, a host's report on its
-// own VMs. The OrderKind constants describe the fields that each kind uses.
-type Order struct {
-	Kind  OrderKind `json:"kind"`
-	Spec  *Spec     `json:"spec,omitempty"`
-	Names string    `json:"names,omitempty"`
-	Count int       `json:"count,omitempty"`
+// Command is a request to change the table. It is a command from an operator or, if Host is set, a host's report on its
+// own VMs. The CommandKind constants describe the fields that each kind uses.
+type Command struct {
+	Kind  CommandKind `json:"kind"`
+	Spec  *Spec       `json:"spec,omitempty"`
+	Names string      `json:"names,omitempty"`
+	Count int         `json:"count,omitempty"`
 	// Key is the secret key for the VMs of a new cluster. An existing cluster keeps its key. The identities of
 	// new VMs are derived from Key too, so every order that may create VMs should have a random one.
 	Key  string `json:"key,omitempty"`
@@ -94,13 +95,13 @@ type Order struct {
 	// Version lets Give ignore a delayed report from a host, such as one about an earlier run of a VM. Its meaning
 	// depends on Kind:
 	//
-	//   - For OrderRelease, OrderAway and OrderStable, it is the version of the table on which the report is based.
-	//   - For OrderFail, OrderYield, OrderMoved and OrderStay, it is the VM's Since in that table.
-	//   - For OrderRun, it is the incarnation of Host. If Host has rejoined since, other hosts may have run the VM.
+	//   - For CommandRelease, CommandAway and CommandStable, it is the version of the table on which the report is based.
+	//   - For CommandFail, CommandYield, CommandMoved and CommandStay, it is the VM's Since in that table.
+	//   - For CommandRun, it is the incarnation of Host. If Host has rejoined since, other hosts may have run the VM.
 	Version uint64 `json:"version,omitempty"`
 	Why     string `json:"why,omitempty"`
 
-	// New VMs get addresses from Network, which the node that applies the order fills in. They get none of the
+	// New VMs get addresses from Network, which the node that applies the command fills in. They get none of the
 	// addresses in Taken, which hosts use on their bridges.
 	Network Network      `json:"-"`
 	Taken   []netip.Addr `json:"taken,omitempty"`
@@ -108,17 +109,17 @@ type Order struct {
 	Disk *DiskReport `json:"disk,omitempty"`
 }
 
-// About returns keys for the objects that the order affects, so that the leader can keep a delayed duplicate from
-// undoing a later order. A key is the name of a cluster, which need not exist, "@" for the set of drained hosts, or "@"
-// and a host's name for that host's availability. Other reports from hosts have no key, because Version already
+// About returns keys for the objects that the command affects, so that the leader can keep a delayed duplicate from
+// undoing a later command. A key is the name of a cluster, which need not exist, "@" for the set of drained hosts, or
+// "@" and a host's name for that host's availability. Other reports from hosts have no key, because Version already
 // protects them.
-func (o *Order) About() []string {
+func (o *Command) About() []string {
 	switch {
 	case o.Spec != nil:
 		return []string{o.Spec.Name}
-	case o.Kind == OrderAway || o.Kind == OrderBack:
+	case o.Kind == CommandAway || o.Kind == CommandBack:
 		return []string{"@" + o.Host} // A cluster's name cannot contain "@".
-	case o.Kind == OrderDrain || o.Kind == OrderUndrain:
+	case o.Kind == CommandDrain || o.Kind == CommandUndrain:
 		return []string{"@"}
 	case o.Host != "":
 		return nil
@@ -134,9 +135,9 @@ func (o *Order) About() []string {
 	return slices.Compact(names)
 }
 
-// Give applies an order and returns the resulting table. It returns t itself if the order changes nothing.
-func (t *Table) Give(o *Order) (*Table, error) {
-	if o.Kind == OrderStop && (o.Count < 0 || o.Count > ShutdownMax) {
+// Give applies a command and returns the resulting table. It returns t itself if the command changes nothing.
+func (t *Table) Give(o *Command) (*Table, error) {
+	if o.Kind == CommandStop && (o.Count < 0 || o.Count > ShutdownMax) {
 		return nil, fmt.Errorf("stop VMs: %d seconds for the shutdown: must be 0 to %d", o.Count, ShutdownMax)
 	}
 	next, err := t.give(o)
@@ -146,34 +147,34 @@ func (t *Table) Give(o *Order) (*Table, error) {
 	return next.updateRecords(t, o), nil
 }
 
-// give is Give without the effect that orders about the placement have on the records.
-func (t *Table) give(o *Order) (*Table, error) {
+// give is Give without the effect that commands about the placement have on the records.
+func (t *Table) give(o *Command) (*Table, error) {
 	switch o.Kind {
-	case OrderDisk, OrderFound, OrderDismiss:
+	case CommandDisk, CommandFound, CommandDismiss:
 		return t.giveToRecords(o)
-	case OrderAdopt:
+	case CommandAdopt:
 		return t.adopt(o)
-	case OrderCreate, OrderApply:
+	case CommandCreate, CommandApply:
 		return t.applySpec(o)
-	case OrderScale:
+	case CommandScale:
 		c := t.Cluster(o.Names)
 		if c == nil {
 			return nil, fmt.Errorf("scale %.80q: no such virtual cluster", o.Names)
 		}
 		s := c.Spec
 		s.Count = o.Count
-		return t.applySpec(&Order{Kind: OrderApply, Spec: &s, Network: o.Network, Taken: o.Taken})
-	case OrderStart, OrderStop, OrderDelete, OrderAbandon, OrderAccept,
-		OrderMove, OrderMoved, OrderStay, OrderRelease, OrderFail, OrderYield, OrderRun, OrderStable:
+		return t.applySpec(&Command{Kind: CommandApply, Spec: &s, Network: o.Network, Taken: o.Taken})
+	case CommandStart, CommandStop, CommandDelete, CommandAbandon, CommandAccept,
+		CommandMove, CommandMoved, CommandStay, CommandRelease, CommandFail, CommandYield, CommandRun, CommandStable:
 		return t.applyToNamed(o)
-	case OrderRestore:
+	case CommandRestore:
 		if o.To == "" || len(o.To) > HostsMax || !printable(o.To) {
 			return nil, fmt.Errorf("%s: invalid host name %.80q", o.Kind, o.To)
 		}
 		return t.applyToNamed(o)
-	case OrderDrain, OrderUndrain:
+	case CommandDrain, CommandUndrain:
 		return t.drain(o)
-	case OrderAway, OrderBack:
+	case CommandAway, CommandBack:
 		return t.setAvailability(o)
 	default:
 		return nil, fmt.Errorf("unknown virtual cluster command %.80q", o.Kind)
@@ -181,7 +182,7 @@ func (t *Table) give(o *Order) (*Table, error) {
 }
 
 // applySpec creates or updates a cluster to match o.Spec.
-func (t *Table) applySpec(o *Order) (*Table, error) {
+func (t *Table) applySpec(o *Command) (*Table, error) {
 	if o.Spec == nil {
 		return nil, fmt.Errorf("%s a virtual cluster: the spec is missing", o.Kind)
 	}
@@ -197,14 +198,14 @@ func (t *Table) applySpec(o *Order) (*Table, error) {
 	switch {
 	case found && t.Clusters[at].Spec == s:
 		return t, nil
-	case found && o.Kind == OrderCreate:
+	case found && o.Kind == CommandCreate:
 		return nil, fmt.Errorf("virtual cluster %s already exists with different settings: use apply to change it", s.Name)
 	case found:
 		had = len(t.Clusters[at].Machines)
 	case len(t.Clusters) >= ClustersMax:
 		return nil, fmt.Errorf("virtual cluster %s: the limit of %d virtual clusters has been reached", s.Name, ClustersMax)
 	}
-	if o.Kind == OrderApply && o.Count != 0 && o.Count != had {
+	if o.Kind == CommandApply && o.Count != 0 && o.Count != had {
 		return nil, fmt.Errorf("virtual cluster %s: another command has changed the number of VMs from %d to %d: repeat this command",
 			s.Name, o.Count, had)
 	}
@@ -225,7 +226,7 @@ func (t *Table) applySpec(o *Order) (*Table, error) {
 }
 
 // scale adds or removes VMs until the cluster has c.Count of them.
-func (t *Table) scale(c *Cluster, o *Order) error {
+func (t *Table) scale(c *Cluster, o *Command) error {
 	if len(c.Machines) >= c.Count {
 		c.Machines = slices.Clone(c.Machines[:c.Count])
 		return nil
@@ -250,9 +251,9 @@ func (t *Table) scale(c *Cluster, o *Order) error {
 	return nil
 }
 
-// selection is the part of one cluster that an order names.
+// selection is the part of one cluster that a command names.
 type selection struct {
-	whole    bool // whole is set if the order names the cluster itself.
+	whole    bool // whole is set if the command names the cluster itself.
 	machines map[int]bool
 }
 
@@ -300,20 +301,20 @@ func (t *Table) Known(list string) (known, unknown string, err error) {
 	return hostlist.Fold(names), hostlist.Fold(others), err
 }
 
-// applyToNamed applies an order to the VMs in o.Names.
-func (t *Table) applyToNamed(o *Order) (*Table, error) {
+// applyToNamed applies a command to the VMs in o.Names.
+func (t *Table) applyToNamed(o *Command) (*Table, error) {
 	chosen, unknown, err := t.resolve(o.Names)
 	if err != nil {
 		return nil, fmt.Errorf("%s VMs: %w", o.Kind, err)
 	}
-	needsVMs := slices.Contains([]OrderKind{OrderStart, OrderStop, OrderMove, OrderAbandon, OrderAccept, OrderRestore}, o.Kind)
+	needsVMs := slices.Contains([]CommandKind{CommandStart, CommandStop, CommandMove, CommandAbandon, CommandAccept, CommandRestore}, o.Kind)
 	if len(unknown) > 0 && needsVMs {
 		return nil, fmt.Errorf("%s VMs: no such VM or virtual cluster: %.200s", o.Kind, hostlist.Fold(unknown))
 	}
 	if len(o.Why) > WhyMax || !printable(o.Why) {
 		return nil, fmt.Errorf("%s VMs: the reason must be one line of UTF-8 with at most %d bytes", o.Kind, WhyMax)
 	}
-	if home := t.Home(o.Host); o.Kind == OrderRun && (home == nil || home.Incarnation != o.Version) {
+	if home := t.Home(o.Host); o.Kind == CommandRun && (home == nil || home.Incarnation != o.Version) {
 		return t, nil
 	}
 	n := t.nextVersion()
@@ -324,7 +325,7 @@ func (t *Table) applyToNamed(o *Order) (*Table, error) {
 	changed := false
 	for i := range t.Clusters {
 		c := t.Clusters[i]
-		if o.Kind == OrderDelete && chosen[i].whole {
+		if o.Kind == CommandDelete && chosen[i].whole {
 			changed = true
 			continue
 		}
@@ -341,20 +342,20 @@ func (t *Table) applyToNamed(o *Order) (*Table, error) {
 	return n, nil
 }
 
-// setAvailability applies an OrderAway or OrderBack. The VMs that the host gives up are stopped, and are placed
+// setAvailability applies a CommandAway or CommandBack. The VMs that the host gives up are stopped, and are placed
 // elsewhere once the host has released them.
-func (t *Table) setAvailability(o *Order) (*Table, error) {
+func (t *Table) setAvailability(o *Command) (*Table, error) {
 	if o.Host == "" || len(o.Host) > HostsMax || !printable(o.Host) {
 		return nil, fmt.Errorf("%s: invalid host name %.80q", o.Kind, o.Host)
 	}
 	n, err := t, error(nil)
-	if o.Kind == OrderAway && o.Names != "" {
+	if o.Kind == CommandAway && o.Names != "" {
 		if n, err = t.applyToNamed(o.asFromHost()); err != nil {
 			return nil, err
 		}
 	}
 	at, isAway := slices.BinarySearch(n.Away, o.Host)
-	if isAway == (o.Kind == OrderAway) {
+	if isAway == (o.Kind == CommandAway) {
 		return n, nil
 	}
 	if n == t {
@@ -406,29 +407,29 @@ func (m *Machine) halt(version uint64, why Failure) {
 	m.Failed = why
 }
 
-// applyReport applies a host's report on a VM that it should run. It ignores a report from any other host, and one about
-// an earlier run.
-func (m *Machine) applyReport(o *Order, version uint64) {
+// applyReport applies a host's report on a VM that it should run. It ignores a report from any other host, and one
+// about an earlier run.
+func (m *Machine) applyReport(o *Command, version uint64) {
 	switch {
 	case m.Stopped, m.Host != o.Host:
-	case o.Kind == OrderRun:
+	case o.Kind == CommandRun:
 		m.Disk = ""
 	case o.Version < m.Since:
-	case o.Kind == OrderStable:
+	case o.Kind == CommandStable:
 		m.Failed = Failure{}
-	case o.Kind == OrderAway: // The failure count is set to 1, so that unavailable hosts never use up FailuresMax.
+	case o.Kind == CommandAway: // The failure count is set to 1, so that unavailable hosts never use up FailuresMax.
 		m.halt(version, Failure{1, o.Host, o.Why})
 	case o.Version != m.Since:
-	case o.Kind == OrderYield:
+	case o.Kind == CommandYield:
 		m.halt(version, Failure{1, o.Host, o.Why})
 	default:
 		m.halt(version, Failure{m.Failed.Hosts + 1, o.Host, o.Why})
 	}
 }
 
-// applyToCluster applies the order to the selected VMs of one cluster, for a new table with the given version. It
+// applyToCluster applies the command to the selected VMs of one cluster, for a new table with the given version. It
 // returns the cluster's new list of VMs, or nil if nothing changes.
-func (o *Order) applyToCluster(c *Cluster, chosen *selection, records *Records, version uint64) []Machine {
+func (o *Command) applyToCluster(c *Cluster, chosen *selection, records *Records, version uint64) []Machine {
 	machines := c.Machines
 	var updated []Machine // updated is nil until the first change, and a copy from then on.
 	for i := range machines {
@@ -442,32 +443,32 @@ func (o *Order) applyToCluster(c *Cluster, chosen *selection, records *Records, 
 		previous, deleted := m, false
 		r, _ := records.find(m.ID)
 		switch o.Kind {
-		case OrderStart:
+		case CommandStart:
 			m.start(&r, version)
-		case OrderStop:
+		case CommandStop:
 			m.stop(version)
-		case OrderRestore:
+		case CommandRestore:
 			m.stop(version)
 			m.Disk = o.To
 			m.normalizeDisk()
-		case OrderFail, OrderAway, OrderYield, OrderStable, OrderRun:
+		case CommandFail, CommandAway, CommandYield, CommandStable, CommandRun:
 			m.applyReport(o, version)
-		case OrderFound:
+		case CommandFound:
 			if o.Finds(&r, &m) {
 				m.followDisk(o, version)
 			}
-		case OrderRelease:
+		case CommandRelease:
 			if m.Stopped && m.Host == o.Host && o.Version >= m.Since {
 				m.recordLastHost(c)
 				m.Host = ""
 			}
-		case OrderMove:
+		case CommandMove:
 			m.move(c, &r, o, version)
-		case OrderAbandon:
+		case CommandAbandon:
 			m.endWait()
-		case OrderMoved, OrderStay:
+		case CommandMoved, CommandStay:
 			m.endMove(o)
-		case OrderDelete:
+		case CommandDelete:
 			deleted = true
 		}
 		if updated == nil && (deleted || m != previous) {

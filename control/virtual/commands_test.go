@@ -9,16 +9,16 @@ func spec(name string, count int) *Spec {
 	return &Spec{Name: name, Count: count, Image: "/images/debian.qcow2", CPUs: 2, Memory: 2 << 30}
 }
 
-// mustApply applies the orders, and checks that each is idempotent by applying it twice.
-func mustApply(t testing.TB, table *Table, orders ...Order) *Table {
+// mustApply applies the commands, and checks that each is idempotent by applying it twice.
+func mustApply(t testing.TB, table *Table, commands ...Command) *Table {
 	t.Helper()
-	for i := range orders {
-		next, err := table.Give(&orders[i])
+	for i := range commands {
+		next, err := table.Give(&commands[i])
 		if err != nil {
 			t.Fatal(err)
 		}
-		if again, err := next.Give(&orders[i]); err != nil || again != next {
-			t.Fatalf("repeating %+v: changed %v, error %v", orders[i], again != next, err)
+		if again, err := next.Give(&commands[i]); err != nil || again != next {
+			t.Fatalf("repeating %+v: changed %v, error %v", commands[i], again != next, err)
 		}
 		table = next
 	}
@@ -40,26 +40,26 @@ func names(t *Table) string {
 	return strings.Join(l, " ")
 }
 
-func TestOrders(t *testing.T) {
+func TestCommands(t *testing.T) {
 	table := new(Table)
 	for _, s := range []struct {
-		order Order
-		want  string
+		command Command
+		want    string
 	}{
-		{Order{Kind: OrderCreate, Spec: spec("mpi", 4)}, "mpi1 mpi2 mpi3 mpi4"},
-		{Order{Kind: OrderApply, Spec: spec("a", 1)}, "a1 mpi1 mpi2 mpi3 mpi4"},
-		{Order{Kind: OrderStop, Names: "mpi[2-3],a"}, "a1- mpi1 mpi2- mpi3- mpi4"},
-		{Order{Kind: OrderStart, Names: "mpi3"}, "a1- mpi1 mpi2- mpi3 mpi4"},
-		{Order{Kind: OrderDelete, Names: "mpi[1,3],nobody7"}, "a1- mpi2- mpi4"},
-		{Order{Kind: OrderScale, Names: "mpi", Count: 4}, "a1- mpi1 mpi2- mpi3 mpi4"},
-		{Order{Kind: OrderScale, Names: "mpi", Count: 2}, "a1- mpi1 mpi2-"},
-		{Order{Kind: OrderStart, Names: "mpi,a1"}, "a1 mpi1 mpi2"},
-		{Order{Kind: OrderDelete, Names: "a1"}, "mpi1 mpi2"},
-		{Order{Kind: OrderDelete, Names: "mpi"}, ""},
+		{Command{Kind: CommandCreate, Spec: spec("mpi", 4)}, "mpi1 mpi2 mpi3 mpi4"},
+		{Command{Kind: CommandApply, Spec: spec("a", 1)}, "a1 mpi1 mpi2 mpi3 mpi4"},
+		{Command{Kind: CommandStop, Names: "mpi[2-3],a"}, "a1- mpi1 mpi2- mpi3- mpi4"},
+		{Command{Kind: CommandStart, Names: "mpi3"}, "a1- mpi1 mpi2- mpi3 mpi4"},
+		{Command{Kind: CommandDelete, Names: "mpi[1,3],nobody7"}, "a1- mpi2- mpi4"},
+		{Command{Kind: CommandScale, Names: "mpi", Count: 4}, "a1- mpi1 mpi2- mpi3 mpi4"},
+		{Command{Kind: CommandScale, Names: "mpi", Count: 2}, "a1- mpi1 mpi2-"},
+		{Command{Kind: CommandStart, Names: "mpi,a1"}, "a1 mpi1 mpi2"},
+		{Command{Kind: CommandDelete, Names: "a1"}, "mpi1 mpi2"},
+		{Command{Kind: CommandDelete, Names: "mpi"}, ""},
 	} {
-		table = mustApply(t, table, s.order)
+		table = mustApply(t, table, s.command)
 		if got := names(table); got != s.want {
-			t.Errorf("%+v: %q, want %q", s.order, got, s.want)
+			t.Errorf("%+v: %q, want %q", s.command, got, s.want)
 		}
 	}
 	if len(table.Clusters) != 1 || table.Clusters[0].Name != "a" {
@@ -70,22 +70,22 @@ func TestOrders(t *testing.T) {
 	}
 }
 
-func TestOrdersRefused(t *testing.T) {
-	table := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: spec("mpi", 4)})
-	with := func(change func(*Spec)) Order {
+func TestCommandsRefused(t *testing.T) {
+	table := mustApply(t, new(Table), Command{Kind: CommandCreate, Spec: spec("mpi", 4)})
+	with := func(change func(*Spec)) Command {
 		s := spec("new", 1)
 		change(s)
-		return Order{Kind: OrderApply, Spec: s}
+		return Command{Kind: CommandApply, Spec: s}
 	}
-	for want, o := range map[string]Order{
-		"use apply to change it":                     {Kind: OrderCreate, Spec: spec("mpi", 5)},
-		"spec is missing":                            {Kind: OrderCreate},
-		"no such VM or virtual cluster: mpi[5-6],x1": {Kind: OrderStop, Names: "mpi[4-6],x1"},
-		"no such VM or virtual cluster: mpi04":       {Kind: OrderStart, Names: "mpi04"},
-		"list of names is empty":                     {Kind: OrderStart, Names: " "},
-		"unmatched":                                  {Kind: OrderStop, Names: "mpi[1"},
-		"no such virtual cluster":                    {Kind: OrderScale, Names: "mpi1", Count: 1},
-		"-1 VMs":                                     {Kind: OrderScale, Names: "mpi", Count: -1},
+	for want, o := range map[string]Command{
+		"use apply to change it":                     {Kind: CommandCreate, Spec: spec("mpi", 5)},
+		"spec is missing":                            {Kind: CommandCreate},
+		"no such VM or virtual cluster: mpi[5-6],x1": {Kind: CommandStop, Names: "mpi[4-6],x1"},
+		"no such VM or virtual cluster: mpi04":       {Kind: CommandStart, Names: "mpi04"},
+		"list of names is empty":                     {Kind: CommandStart, Names: " "},
+		"unmatched":                                  {Kind: CommandStop, Names: "mpi[1"},
+		"no such virtual cluster":                    {Kind: CommandScale, Names: "mpi1", Count: 1},
+		"-1 VMs":                                     {Kind: CommandScale, Names: "mpi", Count: -1},
 		"unknown virtual cluster command":            {Kind: "explode"},
 		"in total, but at most":                      with(func(s *Spec) { s.Count = MachinesMax - 3 }),
 		"end with a digit":                           with(func(s *Spec) { s.Name = "mpi1" }),
@@ -102,7 +102,7 @@ func TestOrdersRefused(t *testing.T) {
 		"0 CPUs":                                     with(func(s *Spec) { s.CPUs = 0 }),
 		"2K of memory per VM: must be 1M to 64T":     with(func(s *Spec) { s.Memory = 2048 }),
 		"VMs per host":                               with(func(s *Spec) { s.MaxPerHost = -1 }),
-		"at most 200 bytes":                          {Kind: OrderFail, Names: "mpi1", Why: strings.Repeat("a", WhyMax+1)},
+		"at most 200 bytes":                          {Kind: CommandFail, Names: "mpi1", Why: strings.Repeat("a", WhyMax+1)},
 		"hosts: hostlist":                            with(func(s *Spec) { s.Hosts = "cn[1" }),
 		"the list of hosts has":                      with(func(s *Spec) { s.Hosts = "n[0001-9999/2]" }),
 	} {
@@ -116,11 +116,13 @@ func TestOrdersRefused(t *testing.T) {
 }
 
 func TestApplyNeverUndoesAConcurrentCommand(t *testing.T) {
-	read := mustApply(t, new(Table), Order{Kind: OrderCreate, Spec: spec("mpi", 3)})
-	read = mustApply(t, read, Order{Kind: OrderDelete, Names: "mpi1"})
-	apply := Order{Kind: OrderApply, Spec: spec("mpi", 2), Count: 2}
+	read := mustApply(t, new(Table), Command{Kind: CommandCreate, Spec: spec("mpi", 3)})
+	read = mustApply(t, read, Command{Kind: CommandDelete, Names: "mpi1"})
+	apply := Command{Kind: CommandApply, Spec: spec("mpi", 2), Count: 2}
 	apply.Spec.CPUs++
-	for _, o := range []Order{{Kind: OrderScale, Names: "mpi", Count: 3}, {Kind: OrderDelete, Names: "mpi2"}, {Kind: OrderDelete, Names: "mpi"}} {
+	for _, o := range []Command{
+		{Kind: CommandScale, Names: "mpi", Count: 3}, {Kind: CommandDelete, Names: "mpi2"}, {Kind: CommandDelete, Names: "mpi"},
+	} {
 		if next, err := mustApply(t, read, o).Give(&apply); err == nil {
 			t.Errorf("after %s %s, the apply leaves the VMs %s", o.Kind, o.Names, names(next))
 		}
@@ -132,7 +134,7 @@ func TestApplyNeverUndoesAConcurrentCommand(t *testing.T) {
 }
 
 func TestKnown(t *testing.T) {
-	table := mustApply(t, &Table{}, Order{Kind: OrderCreate, Spec: spec("mpi", 3)})
+	table := mustApply(t, &Table{}, Command{Kind: CommandCreate, Spec: spec("mpi", 3)})
 	for list, want := range map[string][2]string{
 		"mpi[2-5],mpi,x1": {"mpi,mpi[2-3]", "mpi[4-5],x1"},
 		"mpi1":            {"mpi1", ""},

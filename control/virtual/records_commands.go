@@ -38,16 +38,16 @@ func (d *Disk) check() error {
 	return validPath(d.Image)
 }
 
-// errNoRecords is the error for an order that needs records, if the leader cannot keep any.
+// errNoRecords is the error for a command that needs records, if the leader cannot keep any.
 var errNoRecords = errors.New("the VM table has no records yet: upgrade all daemons")
 
-// giveToRecords applies an order that changes only records.
-func (t *Table) giveToRecords(o *Order) (*Table, error) {
+// giveToRecords applies a command that changes only records.
+func (t *Table) giveToRecords(o *Command) (*Table, error) {
 	err := error(nil)
 	switch {
 	case t.Records == nil:
 		err = errNoRecords
-	case o.Kind == OrderDismiss:
+	case o.Kind == CommandDismiss:
 		if _, unknown, invalid := t.resolve(o.Names); len(unknown) > 0 {
 			err = fmt.Errorf("no such VM or virtual cluster: %.200s", hostlist.Fold(unknown))
 		} else {
@@ -63,7 +63,7 @@ func (t *Table) giveToRecords(o *Order) (*Table, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s VMs: %w", o.Kind, err)
 	}
-	if o.Kind == OrderFound {
+	if o.Kind == CommandFound {
 		return t.applyToNamed(o)
 	}
 	n := t.withEdits(t.editsForNamed(t, o))
@@ -73,20 +73,21 @@ func (t *Table) giveToRecords(o *Order) (*Table, error) {
 	return n, nil
 }
 
-// updateRecords returns t, which is the result of an order on the table before, with the order's effect on the records.
-func (t *Table) updateRecords(before *Table, o *Order) *Table {
+// updateRecords returns t, which is the result of a command on the table before, with the command's effect on the
+// records.
+func (t *Table) updateRecords(before *Table, o *Command) *Table {
 	if t.Records == nil {
 		return t
 	}
 	var edits recordEdits
 	switch o.Kind {
-	case OrderCreate, OrderApply, OrderScale, OrderDelete:
+	case CommandCreate, CommandApply, CommandScale, CommandDelete:
 		salt := uint32(0)
 		if o.Key != "" {
 			salt = uint32(hashOfKey("command", o.Key))
 		}
 		edits = t.editsForMembership(o.Network.Addresses, salt, o.marksOfNamesakes())
-	case OrderStart, OrderStop, OrderRestore, OrderAbandon, OrderAccept, OrderRun, OrderFound:
+	case CommandStart, CommandStop, CommandRestore, CommandAbandon, CommandAccept, CommandRun, CommandFound:
 		edits = t.editsForNamed(before, o)
 	}
 	n := t.withEdits(edits)
@@ -97,7 +98,7 @@ func (t *Table) updateRecords(before *Table, o *Order) *Table {
 }
 
 // marksOfNamesakes returns the marks with which new VMs wait for a decision on the unknown disks that have their names.
-func (o *Order) marksOfNamesakes() map[string]Marks {
+func (o *Command) marksOfNamesakes() map[string]Marks {
 	marks := map[string]Marks{}
 	names, _ := hostlist.Expand(o.To) // An invalid list names no VM.
 	for _, name := range names {
@@ -106,9 +107,9 @@ func (o *Order) marksOfNamesakes() map[string]Marks {
 	return marks
 }
 
-// editsForNamed returns the edits with which an order changes the records of the VMs in o.Names. before has the same
-// VMs as t, in their state before the order.
-func (t *Table) editsForNamed(before *Table, o *Order) (edits recordEdits) {
+// editsForNamed returns the edits with which a command changes the records of the VMs in o.Names. before has the same
+// VMs as t, in their state before the command.
+func (t *Table) editsForNamed(before *Table, o *Command) (edits recordEdits) {
 	chosen, _, _ := before.resolve(o.Names) // An invalid list names no VM.
 	var addresses *idAllocator
 	for i := range chosen {
@@ -119,10 +120,10 @@ func (t *Table) editsForNamed(before *Table, o *Order) (edits recordEdits) {
 				continue
 			}
 			r.apply(o, m)
-			if o.Kind == OrderRun && t.Clusters[i].Machines[j].Disk == "" && r.isLeftBehind(&t.Clusters[i], m) {
+			if o.Kind == CommandRun && t.Clusters[i].Machines[j].Disk == "" && r.isLeftBehind(&t.Clusters[i], m) {
 				r.leaveDisk()
 			}
-			if o.Kind == OrderStart && m.Host == "" && r.isOutside(m.ID, &o.Network) {
+			if o.Kind == CommandStart && m.Host == "" && r.isOutside(m.ID, &o.Network) {
 				if addresses == nil {
 					addresses = t.newIDAllocator(&o.Network, o.Taken)
 				}
@@ -142,32 +143,32 @@ func (r *Record) isOutside(id uint64, in *Network) bool {
 	return in.Addresses.IsValid() && !in.Addresses.Contains(r.Address(id, in.Addresses).Addr())
 }
 
-// apply applies an order to the record of the VM m.
-func (r *Record) apply(o *Order, m *Machine) {
+// apply applies a command to the record of the VM m.
+func (r *Record) apply(o *Command, m *Machine) {
 	switch o.Kind {
-	case OrderStart:
+	case CommandStart:
 		r.Shutdown, r.Marks = 0, r.Marks&^MarkRestoring
-	case OrderStop:
+	case CommandStop:
 		r.Marks &^= MarkReplace | MarkAccept
 		r.Shutdown = uint32(o.Count) // Even a VM without a host may still run on one that is out of the view.
-	case OrderRestore:
+	case CommandRestore:
 		r.Shutdown, r.Marks = 0, r.Marks&^marksOfPlace|MarkRestoring
-	case OrderAbandon, OrderAccept:
+	case CommandAbandon, CommandAccept:
 		if m.Host != "" && r.Marks.Has(MarkUnusable) {
-			r.Marks = r.Marks.With(MarkReplace, o.Kind == OrderAbandon).With(MarkAccept, o.Kind == OrderAccept)
+			r.Marks = r.Marks.With(MarkReplace, o.Kind == CommandAbandon).With(MarkAccept, o.Kind == CommandAccept)
 		}
-	case OrderDismiss:
+	case CommandDismiss:
 		r.Lost = 0
-	case OrderFound:
+	case CommandFound:
 		if o.Finds(r, m) {
 			r.followDisk(o.Disk)
 		}
-	case OrderDisk:
+	case CommandDisk:
 		*r = r.WithReport(o.Disk, o.Host, m)
 	}
 }
 
-// OnlyRecords reports whether the order can change nothing but records, and so has no effect on the placement.
-func (o *Order) OnlyRecords() bool {
-	return slices.Contains([]OrderKind{OrderDisk, OrderDismiss}, o.Kind)
+// OnlyRecords reports whether the command can change nothing but records, and so has no effect on the placement.
+func (o *Command) OnlyRecords() bool {
+	return slices.Contains([]CommandKind{CommandDisk, CommandDismiss}, o.Kind)
 }

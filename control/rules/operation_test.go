@@ -6,7 +6,7 @@ import (
 )
 
 func TestJoinAppliesOnlyToVacantRegister(t *testing.T) {
-	c := Command{Kind: CommandJoin, Cluster: 5, Instance: 2, Level: 1, Group: 7, Slot: 9}
+	c := Operation{Kind: OperationJoin, Cluster: 5, Instance: 2, Level: 1, Group: 7, Slot: 9}
 	r := Register{Incarnation: 77}
 	Apply(&c, &r, &Tally{})
 	want := Register{Incarnation: 77, State: RegisterJoining, Cluster: 5, Instance: 2, Level: 1, Group: 7, Slot: 9}
@@ -23,11 +23,11 @@ func TestJoinAppliesOnlyToVacantRegister(t *testing.T) {
 func TestVacateClearsProtocolState(t *testing.T) {
 	r := Register{
 		Version: 4, State: RegisterMember, Incarnation: 77, Instance: 2, Slot: 9, Promised: NewBallot(1, 3, 1),
-		Accepted: Proposal{Seq: 8}, BeatAt: 5, LeaseUntil: 6, AgentAt: 12, Health: 3, Rosters: [HeldRosters]uint64{1},
+		Accepted: Proposal{Seq: 8}, HeartbeatAt: 5, LeaseUntil: 6, DaemonAt: 12, Health: 3, Rosters: [HeldRosters]uint64{1},
 	}
 	a := &Tally{Asking: Asking{Ballot: NewBallot(1, 4, 9), Seq: 8, Votes: Of(1, 2), Quorate: 1}}
-	Apply(&Command{Kind: CommandVacate, Incarnation: 78}, &r, a)
-	if want := (Register{Version: 4, Incarnation: 78, AgentAt: 12, Health: 3}); r != want {
+	Apply(&Operation{Kind: OperationVacate, Incarnation: 78}, &r, a)
+	if want := (Register{Version: 4, Incarnation: 78, DaemonAt: 12, Health: 3}); r != want {
 		t.Fatalf("a vacant register still holds %+v", r)
 	}
 	if a.Asking != (Asking{}) {
@@ -37,7 +37,7 @@ func TestVacateClearsProtocolState(t *testing.T) {
 
 func TestHoldReplacesRosters(t *testing.T) {
 	r := Register{Rosters: [HeldRosters]uint64{3, 2, 1}}
-	Apply(&Command{Kind: CommandHold, Rosters: [HeldRosters]uint64{9, 3}}, &r, &Tally{})
+	Apply(&Operation{Kind: OperationHold, Rosters: [HeldRosters]uint64{9, 3}}, &r, &Tally{})
 	for v, want := range map[uint64]bool{9: true, 3: true, 2: false, 1: false, 0: false} {
 		if r.Holds(v) != want {
 			t.Errorf("holds %d: %v", v, r.Holds(v))
@@ -46,31 +46,31 @@ func TestHoldReplacesRosters(t *testing.T) {
 }
 
 // TestAskCommandResetsTally checks that a new ballot or phase discards the replies, that a new sequence number discards
-// only the votes, and that repeating the command discards nothing. In every case heartbeats must stop.
+// only the votes, and that repeating the operation discards nothing. In every case heartbeats must stop.
 func TestAskCommandResetsTally(t *testing.T) {
 	full := func() *Tally {
 		t := &Tally{Asking: Asking{
 			Ballot: NewBallot(1, 2, 3), Seq: 5, New: Of(1, 2, 3), Old: Of(1, 2), Round: 40, Outbid: NewBallot(1, 9, 1),
-			Votes: Of(1, 2), Promises: Of(1), Quorate: 1, WindowNS: 10, Proposed: 37, Beating: 1, DueAt: 200, Suspects: Of(2),
-			Fallen: Of(2), QuorumAt: 39, Counted: 7, CountedAt: 190,
+			Votes: Of(1, 2), Promises: Of(1), Quorate: 1, WindowNS: 10, Proposed: 37, Heartbeating: 1, DueAt: 200, Suspects: Of(2),
+			Failed: Of(2), QuorumAt: 39, Counted: 7, CountedAt: 190,
 		}}
-		t.Heard[2] = Heard{Round: 40, Answered: 7, InTime: 7, Entered: 3, EchoAt: 100, AnswerAt: 90, AgentAgeMS: 1, Strayed: 1}
+		t.Heard[2] = Heard{Round: 40, Answered: 7, InTime: 7, Entered: 3, ReplyAt: 100, AnswerAt: 90, DaemonAgeMS: 1, Strayed: 1}
 		t.Members[2] = Member{Version: 6, State: 1, Expected: 22, Committed: 4, Name: [64]byte{'a'}}
 		return t
 	}
 	for _, c := range []struct {
 		name                  string
-		ask                   Command
+		ask                   Operation
 		forgets, forgetsVotes bool
 	}{
-		{"unchanged", Command{Ballot: NewBallot(1, 2, 3), Seq: 5}, false, false},
-		{"the next view", Command{Ballot: NewBallot(1, 2, 3), Seq: 6}, false, true},
-		{"another ballot", Command{Ballot: NewBallot(1, 3, 3), Seq: 5}, true, true},
-		{"another phase", Command{Ballot: NewBallot(1, 2, 3), Seq: 5, Preparing: 1}, true, true},
-		{"stop", Command{}, true, true},
+		{"unchanged", Operation{Ballot: NewBallot(1, 2, 3), Seq: 5}, false, false},
+		{"the next view", Operation{Ballot: NewBallot(1, 2, 3), Seq: 6}, false, true},
+		{"another ballot", Operation{Ballot: NewBallot(1, 3, 3), Seq: 5}, true, true},
+		{"another phase", Operation{Ballot: NewBallot(1, 2, 3), Seq: 5, Preparing: 1}, true, true},
+		{"stop", Operation{}, true, true},
 	} {
 		a, before := full(), full()
-		c.ask.Kind, c.ask.New, c.ask.Old, c.ask.WindowNS = CommandAsk, Of(8), Of(9), 20
+		c.ask.Kind, c.ask.New, c.ask.Old, c.ask.WindowNS = OperationAsk, Of(8), Of(9), 20
 		Apply(&c.ask, &Register{}, a)
 		if a.Ballot != c.ask.Ballot || a.Seq != c.ask.Seq || a.Preparing != c.ask.Preparing ||
 			a.New != c.ask.New || a.Old != c.ask.Old || a.WindowNS != 20 {
@@ -82,19 +82,19 @@ func TestAskCommandResetsTally(t *testing.T) {
 		if a.Members[2] != before.Members[2] {
 			t.Errorf("%s: the member's last reply changed to %+v", c.name, a.Members[2])
 		}
-		if a.Beating != 0 {
+		if a.Heartbeating != 0 {
 			t.Errorf("%s: beats", c.name)
 		}
 		if h := a.Heard[2]; c.forgets {
 			want := Heard{AnswerAt: 90}
 			if c.ask.Ballot == before.Ballot {
-				want.EchoAt = before.Heard[2].EchoAt
+				want.ReplyAt = before.Heard[2].ReplyAt
 			}
 			if h != want {
 				t.Errorf("%s: remembers %+v", c.name, h)
 			}
 			if a.Round != 0 || a.Outbid != 0 || !a.Promises.Empty() || a.Counted != 0 || a.CountedAt != 0 || a.DueAt != 0 ||
-				a.QuorumAt != 0 || !a.Suspects.Empty() || !a.Fallen.Empty() {
+				a.QuorumAt != 0 || !a.Suspects.Empty() || !a.Failed.Empty() {
 				t.Errorf("%s: remembers %+v", c.name, a.Asking)
 			}
 		} else if h != before.Heard[2] || a.Round != 40 || a.Outbid != before.Outbid ||
@@ -110,17 +110,17 @@ func TestAskCommandResetsTally(t *testing.T) {
 	}
 }
 
-// TestBeatCommandIgnoredIfDaemonReturned checks that the removal of a stale member is ignored once its daemon is
+// TestHeartbeatOperationIgnoredIfDaemonReturned checks that the removal of a stale member is ignored once its daemon is
 // responsive again.
-func TestBeatCommandIgnoredIfDaemonReturned(t *testing.T) {
+func TestHeartbeatOperationIgnoredIfDaemonReturned(t *testing.T) {
 	b := NewBallot(1, 2, 0)
-	for age, refused := range map[uint32]bool{0: true, 2000: true, 2001: false, NoAgent: false} {
+	for age, refused := range map[uint32]bool{0: true, 2000: true, 2001: false, NoDaemon: false} {
 		a := &Tally{Asking: Asking{Ballot: b, Seq: 5, New: Of(0, 1, 2), Old: Of(0, 1, 2)}}
-		a.Heard[2] = Heard{Answered: 1, AgentAgeMS: age}
+		a.Heard[2] = Heard{Answered: 1, DaemonAgeMS: age}
 		before := *a
-		Apply(&Command{
-			Kind: CommandBeat, Ballot: b, Seq: 6, New: Of(0, 1), Old: Of(0, 1, 2), Stale: Of(2),
-			Beats: Beats{Committed: 5, IntervalUS: 1000, GraceNS: uint64(2 * time.Second)},
+		Apply(&Operation{
+			Kind: OperationHeartbeat, Ballot: b, Seq: 6, New: Of(0, 1), Old: Of(0, 1, 2), Stale: Of(2),
+			Heartbeats: Heartbeats{Committed: 5, IntervalUS: 1000, GraceNS: uint64(2 * time.Second)},
 		}, &Register{}, a)
 		if got := *a == before; got != refused {
 			t.Errorf("daemon silent for %d ms: command ignored = %v", age, got)
@@ -128,9 +128,9 @@ func TestBeatCommandIgnoredIfDaemonReturned(t *testing.T) {
 	}
 }
 
-// TestBeatCommandIgnoredIfMemberReplied checks that a removal takes effect only if the member has not replied since the
-// decision.
-func TestBeatCommandIgnoredIfMemberReplied(t *testing.T) {
+// TestHeartbeatOperationIgnoredIfMemberReplied checks that a removal takes effect only if the member has not replied
+// since the decision.
+func TestHeartbeatOperationIgnoredIfMemberReplied(t *testing.T) {
 	b := NewBallot(1, 2, 0)
 	for _, c := range []struct {
 		name    string
@@ -144,14 +144,14 @@ func TestBeatCommandIgnoredIfMemberReplied(t *testing.T) {
 		{"answered a probe after the decision", 0, 1, false},
 	} {
 		a := &Tally{Asking: Asking{Ballot: b, Seq: 5, New: Of(0, 1, 2), Old: Of(0, 1, 2)}}
-		a.Heard[2].EchoAt, a.Heard[1].EchoAt = c.heard, 500
+		a.Heard[2].ReplyAt, a.Heard[1].ReplyAt = c.heard, 500
 		if c.heard == 0 {
 			a.Heard[2].AnswerAt = 101
 		}
 		before := *a
-		Apply(&Command{
-			Kind: CommandBeat, Ballot: b, Seq: 6, New: Of(0, 1), Old: Of(0, 1, 2), Silent: Of(2), Since: 100, Now: c.now,
-			Beats: Beats{Committed: 5, IntervalUS: 1000},
+		Apply(&Operation{
+			Kind: OperationHeartbeat, Ballot: b, Seq: 6, New: Of(0, 1), Old: Of(0, 1, 2), Silent: Of(2), Since: 100, Now: c.now,
+			Heartbeats: Heartbeats{Committed: 5, IntervalUS: 1000},
 		}, &Register{}, a)
 		if !c.applied {
 			if *a != before {
@@ -159,7 +159,7 @@ func TestBeatCommandIgnoredIfMemberReplied(t *testing.T) {
 			}
 			continue
 		}
-		if a.Seq != 6 || a.Beating != 1 || a.Ordered != c.now || a.Committed != 5 || a.IntervalUS != 1000 {
+		if a.Seq != 6 || a.Heartbeating != 1 || a.Requested != c.now || a.Committed != 5 || a.IntervalUS != 1000 {
 			t.Errorf("%s: asks %+v", c.name, a.Asking)
 		}
 	}
@@ -171,12 +171,14 @@ func TestDeliverAppliesRulesToOwnVote(t *testing.T) {
 	r := Register{State: RegisterMember, Cluster: 5, Instance: 1, Incarnation: 11, Rosters: [HeldRosters]uint64{3}}
 	a := &Tally{Asking: Asking{Ballot: b, Seq: 2, New: Of(0), Old: Of(0), WindowNS: 1000, Round: 4}}
 	a.Members[0].Expected = 11
-	f := Frame{Kind: KindBeat, Cluster: 5, Instance: 1, To: ToAll, Ballot: b, Round: 4, Sent: 50, Ask: Ask{Seq: 2, Roster: 3, New: Of(0), Old: Of(0)}}
+	f := Frame{
+		Kind: KindHeartbeat, Cluster: 5, Instance: 1, To: ToAll, Ballot: b, Round: 4, Sent: 50, Ask: Ask{Seq: 2, Roster: 3, New: Of(0), Old: Of(0)},
+	}
 	o := Deliver(50, &r, a, f)
-	if o.Reason != ReasonBeatTaken || o.Wake&WakeQuorum == 0 || a.Quorate != 4 {
+	if o.Reason != ReasonHeartbeatTaken || o.Wake&WakeQuorum == 0 || a.Quorate != 4 {
 		t.Fatalf("%+v, quorate %d", o, a.Quorate)
 	}
-	if f.Kind != KindBeat {
+	if f.Kind != KindHeartbeat {
 		t.Fatal("Deliver modified the outgoing frame")
 	}
 	r.Promised = NewBallot(1, 2, 7)
