@@ -368,7 +368,7 @@ func (h *host) status() string {
 	default:
 		r := *h.reg
 		st := h.node.Status(h.Clock(), &r)
-		b.WriteString(st.Role)
+		b.WriteString(string(st.Role))
 		if st.Awaiting != "" {
 			fmt.Fprintf(&b, ", waiting for %s [%s]", st.Awaiting, st.AwaitingCode)
 		}

@@ -34,7 +34,7 @@ var errNoMember = errors.New("this node is not a member; run the command on a me
 
 // Refusal returns why the command in the input does not apply to the host, or nil if the driver may pass it to Step.
 func (c *CommandCheck) Refusal(in *HostInput) error {
-	hasLeft, isValid, isMember := c.Status.Group.Role == "left", c.Register.Valid(c.Now), c.Register.State == rules.RegisterMember
+	hasLeft, isValid, isMember := c.Status.Group.Role == RoleLeft, c.Register.Valid(c.Now), c.Register.State == rules.RegisterMember
 	switch in.Command {
 	case CommandLeave:
 		changesNothing := c.UntilStart || c.StaysOut && !c.Unsaved
@@ -74,7 +74,7 @@ func (c *CommandCheck) recoveryRefusal() error {
 	case !c.HasGroups:
 		return errors.New("this cluster has only one group, so it has no top-level voters to recover; " +
 			"see docs/troubleshoot.md for how to restart it")
-	case role == "" || role == "absent":
+	case role == "" || role == RoleAbsent:
 		return errors.New(
 			"this node is not a top-level voter; run the command on a voter, such as a founder; `rollcall status` shows whether a node has a seat")
 	}

@@ -48,9 +48,22 @@ func (s *HostStatus) At(p rules.Place) *Status {
 	return &s.Places[p]
 }
 
+// Role is what a node currently does in its group. The API shows these values.
+type Role string
+
+// These are the roles.
+const (
+	RoleAbsent    Role = "absent"    // The node has no register. It asks to join, or bootstraps the cluster.
+	RoleFollower  Role = "follower"  // The node has a register, and another node or no node leads.
+	RoleDeputy    Role = "deputy"    // The node is a follower whose leader is silent.
+	RoleCandidate Role = "candidate" // The node collects promises.
+	RoleLeader    Role = "leader"    // The node leads.
+	RoleLeft      Role = "left"      // The node has left at the operator's request.
+)
+
 // Status is a snapshot of a node's state and of its knowledge of its group.
 type Status struct {
-	Role      string // Role is absent, follower, deputy, candidate, leader or left.
+	Role      Role // Role is empty if the host has no such node.
 	Instance  uint32
 	Level     uint8 // Level and Group identify the node's group.
 	Group     uint16

@@ -3,13 +3,13 @@
 // it uses no clock, file, socket or random source. A Table is immutable, and every operation that changes one returns a
 // new Table. Start reading at table.go, then commands.go and place.go.
 //
-// Exported names use "machine" for a VM. A Command is a request to change the table, either from an operator
-// or a report from a host. Give validates a command as a whole, and returns the next table or an error:
+// Exported names use "machine" for a VM. A Command is a request to change the table, which an operator or a
+// host submits. Give validates a command as a whole, and returns the next table or an error:
 //
-//	next, err := table.Give(&virtual.Order{Kind: virtual.OrderCreate, Spec: &virtual.Spec{
+//	next, err := table.Give(&virtual.Command{Kind: virtual.CommandCreate, Spec: &virtual.Spec{
 //		Name: "mpi", Count: 8, Image: "/images/debian.qcow2", CPUs: 2, Memory: 2 << 30, MaxPerHost: 2,
 //	}})
-//	next, err = next.Give(&virtual.Order{Kind: virtual.OrderStop, Names: "mpi[3-5]"})
+//	next, err = next.Give(&virtual.Command{Kind: virtual.CommandStop, Names: "mpi[3-5]"})
 //
 // Commands are idempotent. If a command changes nothing, Give returns the same table, so a client that got no answer
 // can safely repeat its command.

@@ -14,6 +14,7 @@ import (
 	"rollcall/cmd/internal/cli/command"
 	"rollcall/cmd/internal/cli/describe"
 	"rollcall/control/awaiting"
+	"rollcall/control/protocol"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -121,7 +122,7 @@ func (a *app) health(ctx context.Context, warning, critical limit) (h health, te
 	d.Members = slices.DeleteFunc(d.Members, func(m publish.Member) bool { return m.Off || s.Virtual && m.State == view.Absent })
 	var f checkResult
 	missing := missingNodes(d)
-	if d.Valid && s.Role != "left" {
+	if d.Valid && protocol.Role(s.Role) != protocol.RoleLeft {
 		f.judgeMissing(missing, len(d.Members), warning, critical)
 		othersHealth := healthOK
 		if checksOthers {
@@ -272,7 +273,7 @@ func (f *checkResult) judgeNode(s *publish.StatusDocument, valid bool) {
 		f.add(healthWarning, "VMs are not running: %s", command.TruncateList(strings.Join(s.Amiss, "; ")))
 	}
 	switch {
-	case s.Role == "left":
+	case protocol.Role(s.Role) == protocol.RoleLeft:
 		f.add(healthWarning, "%s left at the operator's request; run rollcall join to rejoin", s.Node)
 	case !valid && !s.ExpectedAwayUntil.IsZero():
 		f.add(healthWarning, "%s has no valid view during announced work, which ends by %s", s.Node, s.ExpectedAwayUntil.Format(time.RFC3339))

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rollcall/cmd/internal/cli/command"
+	"rollcall/control/protocol"
 	"rollcall/view"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
@@ -119,7 +120,7 @@ func awaitLeft(ctx context.Context, daemon *publish.Client, within time.Duration
 		if err != nil {
 			return err
 		}
-		if s, err := daemon.Status(ctx); err == nil && s.Role == "left" {
+		if s, err := daemon.Status(ctx); err == nil && protocol.Role(s.Role) == protocol.RoleLeft {
 			return nil
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"rollcall/cmd/internal/cli/command"
 	"rollcall/cmd/internal/cli/describe"
+	"rollcall/control/protocol"
 	"rollcall/view/hostlist"
 	"rollcall/view/publish"
 )
@@ -86,12 +87,12 @@ func describeMembership(s *publish.StatusDocument) [][2]string {
 
 // describeRole combines the node's roles in its group and at the top level.
 func describeRole(s *publish.StatusDocument) string {
-	leadsGroup := s.Role == "leader"
-	leadsCluster := slices.ContainsFunc(s.Places, func(p publish.Place) bool { return p.Role == "leader" })
+	leadsGroup := protocol.Role(s.Role) == protocol.RoleLeader
+	leadsCluster := slices.ContainsFunc(s.Places, func(p publish.Place) bool { return protocol.Role(p.Role) == protocol.RoleLeader })
 	switch {
 	case leadsCluster && leadsGroup:
 		return "leader of the cluster and of its group"
-	case leadsCluster && s.Role == "follower":
+	case leadsCluster && protocol.Role(s.Role) == protocol.RoleFollower:
 		return "leader of the cluster"
 	case leadsGroup && len(s.Places) > 0:
 		return "leader of its group"
@@ -114,9 +115,9 @@ func describeSeat(s *publish.StatusDocument) string {
 		return ""
 	}
 	switch seat, waiting := &s.Places[i], describeWaiting(&s.Places[i], s.AwaitingCode); {
-	case seat.Role != "absent" && seat.Role != "left":
+	case protocol.Role(seat.Role) != protocol.RoleAbsent && protocol.Role(seat.Role) != protocol.RoleLeft:
 		return "held, so this node votes on the cluster's view" + waiting
-	case waiting != "" && s.Role != "left":
+	case waiting != "" && protocol.Role(s.Role) != protocol.RoleLeft:
 		return "none" + waiting
 	}
 	return ""
@@ -206,7 +207,7 @@ func describePlace(p *publish.Place, shownCode string) string {
 		what = "seat"
 	}
 	text := fmt.Sprintf("level %d, %s %d: %s", p.Level, what, p.Slot, p.Role)
-	if p.Role == "absent" {
+	if protocol.Role(p.Role) == protocol.RoleAbsent {
 		text = fmt.Sprintf("level %d, no %s", p.Level, what)
 	}
 	return text + describeWaiting(p, shownCode)

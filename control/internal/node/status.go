@@ -16,11 +16,11 @@ import (
 // the last step.
 func (n *Node) Status(now rules.Time, r *rules.Register) protocol.Status {
 	s := protocol.Status{
-		Role: n.Role.String(), Instance: r.Instance, Level: n.Cfg.Level, Group: n.Cfg.Group, Slot: r.Slot,
+		Role: n.Role.Public(), Instance: r.Instance, Level: n.Cfg.Level, Group: n.Cfg.Group, Slot: r.Slot,
 		Ballot: r.Promised, Past: n.Departures.FormerMembers(n.State, now),
 	}
 	if n.Role == member.Follower && n.Follower.Active {
-		s.Role = "deputy"
+		s.Role = protocol.RoleDeputy
 	}
 	if len(n.Rosters) > 0 {
 		s.Roster = n.Rosters[0].Roster

@@ -99,7 +99,7 @@ type Waiting struct {
 // describes the missing prerequisite, and code is its machine-readable form.
 func NewWaiting(cfg *config.Config, what, code string, since time.Time, parts ...part.Part) *Waiting {
 	state := &snapshot.State{Config: cfg, Register: func() rules.Register { return rules.Register{} }, Now: plane.Now}
-	state.SetHost(&snapshot.Host{Status: protocol.HostStatus{Group: protocol.Status{Role: "absent", Awaiting: what}}})
+	state.SetHost(&snapshot.Host{Status: protocol.HostStatus{Group: protocol.Status{Role: protocol.RoleAbsent, Awaiting: what}}})
 	surveyor := &survey.Survey{State: state}
 	s := &Source{
 		Survey: surveyor, Records: &history.Records{Survey: surveyor},

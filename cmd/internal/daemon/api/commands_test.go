@@ -46,7 +46,7 @@ func TestCommandsAreValidated(t *testing.T) {
 	} {
 		s, r, _ := newSource()
 		r.State, r.LeaseUntil, r.UpperUntil = test.state, rules.MaxTime, rules.MaxTime
-		s.SetHost(&snapshot.Host{Status: protocol.HostStatus{Group: protocol.Status{Role: test.role}}})
+		s.SetHost(&snapshot.Host{Status: protocol.HostStatus{Group: protocol.Status{Role: protocol.Role(test.role)}}})
 		var got protocol.HostInput
 		daemon := s.Daemon.(*fakeDaemon)
 		daemon.onOrder = func(in protocol.HostInput) error { got = in; return nil }
@@ -282,7 +282,7 @@ func TestUnsavedLeaveOrJoinCanBeRepeated(t *testing.T) {
 	for verb, role := range map[publish.Verb]string{publish.Leave: "left", publish.Join: "leader"} {
 		s, r, _ := newSource()
 		r.LeaseUntil, r.UpperUntil = rules.MaxTime, rules.MaxTime
-		s.SetHost(&snapshot.Host{Status: protocol.HostStatus{Group: protocol.Status{Role: role}}})
+		s.SetHost(&snapshot.Host{Status: protocol.HostStatus{Group: protocol.Status{Role: protocol.Role(role)}}})
 		health := &s.Daemon.(*fakeDaemon).health
 		if verb == publish.Leave {
 			health.LeftAt = time.Now()

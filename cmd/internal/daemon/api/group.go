@@ -49,7 +49,7 @@ func (s *Source) ownGroup() publish.GroupDocument {
 	r := s.Register()
 	d := publish.GroupDocument{
 		Schema: publish.Schema, Cluster: s.Config.Cluster, Instance: r.Instance, Level: r.Level,
-		Group: s.Config.OwnGroup().ID, Name: s.Config.OwnGroup().Name, Role: "absent",
+		Group: s.Config.OwnGroup().ID, Name: s.Config.OwnGroup().Name, Role: string(protocol.RoleAbsent),
 		Ballot: r.Promised.String(), Accepted: r.Accepted.Seq, Committed: r.Committed.Seq, Roster: publish.Hex(r.Rosters[0]),
 		Round: r.HeartbeatRound, Quorum: quorum(r.Committed.Members), Members: []publish.GroupEntry{},
 	}
@@ -59,7 +59,7 @@ func (s *Source) ownGroup() publish.GroupDocument {
 		return d
 	}
 	own, in := &host.Status.Group, s.Installed()
-	d.Role, d.Leader = own.Role, own.Leader
+	d.Role, d.Leader = string(own.Role), own.Leader
 	if own.Roster == nil {
 		return d
 	}
@@ -199,7 +199,7 @@ func (s *Source) describeNode(m *publish.Member, root string) publish.NodeDocume
 	if m.Incarnation != "" {
 		d.Role = "member"
 		if name == root || (m.Group == s.Config.OwnGroup().ID && name == s.GroupStatus().Leader) {
-			d.Role = "leader"
+			d.Role = string(protocol.RoleLeader)
 		}
 	}
 	for _, e := range s.ownGroup().Members { // Details are available only for nodes of this node's group.

@@ -178,7 +178,7 @@ func (q *inquiry) Node(ctx context.Context, name string) (publish.NodeDocument, 
 	q.adoptState(&m, &report.Member)
 	if details := &report.Details; report.Member.Incarnation == m.Incarnation {
 		d.GroupEntry, d.RPC, d.Wire = details.GroupEntry, details.RPC, details.Wire
-		if details.Role == "leader" {
+		if protocol.Role(details.Role) == protocol.RoleLeader {
 			d.Role = details.Role
 		}
 	}

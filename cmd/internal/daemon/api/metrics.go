@@ -61,7 +61,7 @@ func (m metrics) Collect(to chan<- prometheus.Metric) {
 	announced, now := m.Maintenance.Snapshot(), time.Now()
 	for i, r := range m.rails(about.Rails) {
 		out.Emit(railInfo, 1, r.Interface, r.Attach)
-		if m.GroupStatus().Role != "leader" { // Otherwise one dead rail of a leader would raise an alert for every member.
+		if m.GroupStatus().Role != protocol.RoleLeader { // Otherwise one dead rail of a leader would raise an alert for every member.
 			r.LostTo = nil
 		}
 		r.LostTo = slices.DeleteFunc(r.LostTo, func(member string) bool {
@@ -117,10 +117,10 @@ func (m metrics) roles(out metric.Scrape) {
 	own := &host.Status.Group
 	out.Emit(awaitingGauge, metric.Bool(own.Awaiting != ""))
 	out.Emit(twoClusters, metric.Bool(m.TwoClusters() != ""))
-	out.Emit(leftGauge, metric.Bool(own.Role == "left"))
+	out.Emit(leftGauge, metric.Bool(own.Role == protocol.RoleLeft))
 	for p := range rules.Place(rules.Places) {
 		if at := host.Status.At(p); p.Votes() && at.Role != "" {
-			out.Emit(leader, metric.Bool(at.Role == "leader"), strconv.Itoa(int(p.Level())))
+			out.Emit(leader, metric.Bool(at.Role == protocol.RoleLeader), strconv.Itoa(int(p.Level())))
 		}
 	}
 	if !m.leadsGroup() {
@@ -148,7 +148,7 @@ func (m metrics) rootLeaders() (root bool, leaders map[uint16]string) {
 
 func (m metrics) leadsGroup() bool {
 	host := m.Host()
-	return host != nil && host.Status.Group.Role == "leader" && host.Status.Group.Roster != nil
+	return host != nil && host.Status.Group.Role == protocol.RoleLeader && host.Status.Group.Roster != nil
 }
 
 // reportedGroups returns the groups whose nodes this node reports. A leader reports its own group. The root also

@@ -31,7 +31,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	h := s.Daemon.Health()
 	about := &h.Plane
 	d := publish.StatusDocument{
-		Schema: publish.Schema, Cluster: s.Config.Cluster, Node: s.Config.Node, Role: "absent",
+		Schema: publish.Schema, Cluster: s.Config.Cluster, Node: s.Config.Node, Role: string(protocol.RoleAbsent),
 		Profile: s.Config.Profile, IntervalUS: s.Config.Interval.Microseconds(), Rounds: s.Config.Rounds,
 		PID: os.Getpid(), Realtime: h.Realtime, Locked: h.Locked, Started: h.Started,
 		Version: version.String(), Socket: s.Config.Socket, Config: s.Config.File, Roster: publish.Hex(0), Places: []publish.Place{},
@@ -62,7 +62,7 @@ func (s *Source) Status(ctx context.Context) publish.StatusDocument {
 	host, reason := s.Host(), awaitingStart
 	if host != nil {
 		own := &host.Status.Group
-		d.Role, d.Leader, d.Slot, reason = own.Role, own.Leader, own.Slot, own.Reason()
+		d.Role, d.Leader, d.Slot, reason = string(own.Role), own.Leader, own.Slot, own.Reason()
 		d.Roster = publish.Hex(host.Register.Rosters[0])
 		d.Waiting, d.Places = host.Status.Waiting, upperMemberships(&host.Status)
 		if l := &host.Status.Founders; l.Identity() != 0 {
@@ -97,7 +97,7 @@ func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.S
 	// These refusals are answers of the leader, and a lossy link explains failed connections too.
 	isExcluded := slices.Contains([]awaiting.Code{awaiting.Link, awaiting.Quarantine, awaiting.Key, awaiting.Inventory}, own.Code)
 	own = s.allowForLostQuorum(own)
-	lacksKey := h.LacksNextKey && !d.Valid && d.Role != "left"
+	lacksKey := h.LacksNextKey && !d.Valid && protocol.Role(d.Role) != protocol.RoleLeft
 	switch diskError, two := s.Stuck.Text(), s.TwoClusters(); {
 	case two != "":
 		return awaiting.DuplicateCluster.Reason("an operator: " + two)
@@ -107,11 +107,11 @@ func (s *Source) awaiting(ctx context.Context, own awaiting.Reason, d *publish.S
 		return own.Append("; this node also lacks " + nextKey)
 	case lacksKey: // Without that key, frames seem to be lost.
 		return awaiting.Key.Reason(nextKey)
-	case h.InboundFailure != "" && !d.Valid && d.Role != "left" && !isExcluded:
+	case h.InboundFailure != "" && !d.Valid && protocol.Role(d.Role) != protocol.RoleLeft && !isExcluded:
 		return awaiting.NoInboundRPC.Reason(h.InboundFailure) // The node cannot receive the answer that it is waiting for.
 	case diskError != "":
 		return awaiting.Disk.Reason(diskError)
-	case d.Role == "left" && !h.LeftAt.IsZero():
+	case protocol.Role(d.Role) == protocol.RoleLeft && !h.LeftAt.IsZero():
 		return own.Append(": the node left on " + h.LeftAt.Format(time.DateTime) + " and will not rejoin by itself")
 	case own.Code == awaiting.Founders && slices.ContainsFunc(h.Failing, func(f rpc.Failing) bool { return f.Cause == rpc.CauseUnknown }):
 		return own.Append(mayBeCutOff)
@@ -172,7 +172,7 @@ func upperMemberships(s *protocol.HostStatus) []publish.Place {
 	for p := range rules.Place(rules.Places) {
 		if at := s.At(p); p.Level() > 0 && at.Role != "" {
 			list = append(list, publish.Place{
-				Level: at.Level, Group: at.Group, Slot: at.Slot, Seat: p.Votes(), Role: at.Role, Leader: at.Leader,
+				Level: at.Level, Group: at.Group, Slot: at.Slot, Seat: p.Votes(), Role: string(at.Role), Leader: at.Leader,
 				Awaiting: at.Awaiting, AwaitingCode: string(at.AwaitingCode),
 			})
 		}

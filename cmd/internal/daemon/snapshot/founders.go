@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"rollcall/control/protocol"
 	"rollcall/control/record"
 	"rollcall/view"
 	"rollcall/view/hostlist"
@@ -26,7 +27,7 @@ func (state *State) TwoClusters() string {
 // will not join by itself. It returns "" if that is not the case.
 func (state *State) AwaitsOtherCluster() string {
 	host := state.Host()
-	if host == nil || !state.Config.Founder() || !host.Status.Other.Running || host.Status.Group.Role != "absent" {
+	if host == nil || !state.Config.Founder() || !host.Status.Other.Running || host.Status.Group.Role != protocol.RoleAbsent {
 		return ""
 	}
 	s := &host.Status

@@ -103,7 +103,7 @@ func (o *Observer) ownGroupOn(n *Node) (k groupKnowledge) {
 		return k
 	}
 	status, r := &o.Host.Status.Group, &o.Host.Register
-	k.hostLeft = status.Role == "left"
+	k.hostLeft = status.Role == protocol.RoleLeft
 	isLater := cmp.Or(cmp.Compare(r.Committed.Ballot.Generation(), n.Generation), cmp.Compare(r.Committed.Seq, n.Seq)) > 0
 	k.removedSince = n.InView && !r.Committed.Members.Has(n.Slot) && isLater
 	if n.InView && !k.removedSince {

@@ -9,6 +9,7 @@ import (
 
 	"rollcall/cmd/internal/config/key"
 	"rollcall/cmd/internal/daemon/snapshot"
+	"rollcall/control/protocol"
 	"rollcall/control/virtual"
 	"rollcall/view"
 	"rollcall/view/publish"
@@ -28,7 +29,7 @@ func (s *Hosting) Provide(ctx context.Context, o publish.VirtualOrder) error {
 		return errNoVMs
 	case in == nil:
 		return snapshot.ErrNoView
-	case s.GroupStatus().Role == "left":
+	case s.GroupStatus().Role == protocol.RoleLeft:
 		return errors.New("this node has left the cluster: run the command on a member")
 	}
 	if o.Kind == cancelKind && !o.DryRun {

@@ -35,7 +35,7 @@ func OneGroup() (*snapshot.State, *rules.Register, *rules.Time) {
 		return rules.Entry{Slot: slot, Peer: rules.Peer{Name: name, Incarnation: uint64(slot) + 1, RPC: "x:1"}}
 	}
 	seen := &snapshot.Host{At: now, Register: *r, Status: protocol.HostStatus{Group: protocol.Status{
-		Role: "leader", Instance: 2, Leader: "cn001",
+		Role: protocol.RoleLeader, Instance: 2, Leader: "cn001",
 		Roster: &rules.Roster{Entries: []rules.Entry{seat(0, "cn001"), seat(1, "cn002"), seat(2, "cn003"), seat(3, "cn004"), seat(4, "cn005")}},
 		Past:   []protocol.Past{{Name: "cn005", State: view.Left}},
 	}}}
