@@ -256,3 +256,16 @@ func TestInlineAnswerIsChecked(t *testing.T) {
 		}
 	}
 }
+
+// TestSenderWithoutReceiverDropsInlineAnswer covers a renamed node, which leaves through a sender of its own. If it
+// hears no heartbeats meanwhile, it sends joins to ask whether it is still a member.
+func TestSenderWithoutReceiverDropsInlineAnswer(t *testing.T) {
+	k := key.Generate()
+	founder := newTestPeer(t, k, "cn001")
+	founder.answers.Store(&protocol.Message{
+		Kind: protocol.MessageAnswer, Cluster: "tofu", From: hello("cn001").From, Answer: &protocol.Answer{Status: protocol.AnswerRemoved},
+	})
+	sender := NewSender(identity(t, k, "tofu", "cn002"), zerolog.Nop())
+	defer sender.Close()
+	must.Do(t, sender.call(t.Context(), founder.address, &payload{message: hello("cn002")}))
+}
