@@ -90,7 +90,7 @@ func TestService(t *testing.T) {
 	h.expectWaiting("localhost is in no group")
 	h.checkReservation()
 	// When the last node leaves gracefully, it closes the instance.
-	h.shell(`grep '"closed":true' /var/lib/rollcall/instance`)
+	h.shell(`grep '"closed":true' /var/lib/rollcall/record.json`)
 	h.shell("hostname n1")
 	if s := h.awaitMember(); s.Incarnation == first.Incarnation {
 		t.Errorf("the incarnation survived a reboot: %+v", s)
