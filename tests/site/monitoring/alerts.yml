@@ -221,12 +221,11 @@ tests:
               summary: "tofu: a hook failed on a"
               description: "The hook's output is in the log of rollcalld."
 
-  - name: with daemons of 0.7, a cluster with flapping nodes, and a cluster that lost one node
+  - name: a cluster with flapping nodes, and a cluster that lost one node
     interval: 30s
     input_series:
-      - {series: 'rollcall_view_epoch{cluster="tofu",instance="a"}', values: '1+1x140'}
-      - {series: 'rollcall_view_epoch{cluster="other",instance="d"}', values: '1x60 2x80'}
-      - {series: 'rollcall_view_epoch{cluster="restarted",instance="e"}', values: '1x60 1000000000001x80'}
+      - {series: 'rollcall_failures_total{cluster="tofu",instance="a"}', values: '0+0.5x140'}
+      - {series: 'rollcall_failures_total{cluster="other",instance="d"}', values: '0x60 1x80'}
     alert_rule_test:
       - eval_time: 65m
         alertname: RollcallUnsteady

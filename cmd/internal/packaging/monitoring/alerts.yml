@@ -9,8 +9,8 @@ groups:
   - name: rollcall
     rules:
       # The nodes that should be in the view but are not. Virtual clusters are excluded, because they reserve more names
-      # than they have VMs, and some VMs may be stopped; their hosts report them instead. Absent nodes are not counted
-      # if the daemon is too old to export rollcall_virtual. Absent nodes that are normally off are subtracted.
+      # than they have VMs, and some VMs may be stopped; their hosts report them instead. Absent nodes that are
+      # normally off are subtracted.
       # Only leaders with a valid view count. If two clusters run, each misses the nodes of the other.
       - record: rollcall:missing_nodes
         expr: |
@@ -242,15 +242,8 @@ groups:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $labels.scope }}{{ with $labels.nodes }} {{ . }}{{ end }}{{ with $labels.groups }} {{ . }}{{ end }} is degraded: {{ $labels.code }}{{ with $labels.check }} {{ . }}{{ end }}{{ with $labels.interface }} on {{ . }}{{ end }}"
           description: "The fault can stop jobs, although no node was removed. Run rollcall findings -o wide for the evidence and the next thing to check."
 
-      # Daemons before 0.8 do not count failures. The second half estimates them as one for every two views, without the
-      # views of planned reboots and first starts. It ignores the jump of the epoch at a restart of the cluster.
       - alert: RollcallUnsteady
-        expr: |
-          sum by (cluster, exported_cluster) (increase(rollcall_failures_total[1h])) > 30
-            or (
-              max by (cluster, exported_cluster) (delta(rollcall_view_epoch[1h]) < 1e9 unless increase(rollcall_failures_total[1h]))
-                - (sum by (cluster, exported_cluster) (changes(rollcall_members{state=~"left|planned|absent"}[1h])) or 0 * max by (cluster, exported_cluster) (rollcall_view_epoch))
-            ) / 2 > 30
+        expr: sum by (cluster, exported_cluster) (increase(rollcall_failures_total[1h])) > 30
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}{{ with $labels.exported_cluster }}/{{ . }}{{ end }}: {{ $value | printf \"%.0f\" }} failures within an hour"
