@@ -128,7 +128,7 @@ func describeNetwork(s *publish.StatusDocument) [][2]string {
 	lines := [][2]string{{"frames", describe.DataPlane(s)}}
 	for i := range s.Rails {
 		if len(s.Rails) > 1 {
-			lines = append(lines, [2]string{"rail " + strconv.Itoa(i), describeRail(s, &s.Rails[i])})
+			lines = append(lines, [2]string{"rail " + strconv.Itoa(i), describeRail(&s.Rails[i])})
 		}
 	}
 	return lines
@@ -231,13 +231,11 @@ func describeTiming(s *publish.StatusDocument) string {
 }
 
 // describeRail describes the status of one rail.
-func describeRail(s *publish.StatusDocument, r *publish.Rail) string {
+func describeRail(r *publish.Rail) string {
 	how := fmt.Sprintf("%s %s, %s", r.Interface, r.Address, r.Attach)
 	switch {
 	case r.Address == "":
 		how = r.Interface + " is missing or has no address"
-	case len(r.LostTo) == 1 && r.LostTo[0] == s.Node: // A follower of a release names itself instead of its leader.
-		how += ", lost: no heartbeats arrive on it"
 	case len(r.LostTo) > 0:
 		how += ", lost to " + hostlist.Fold(r.LostTo)
 	}
