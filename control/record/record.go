@@ -28,8 +28,8 @@ type InstanceRecord struct {
 	// leader will continue from an earlier view.
 	Anchor  []Voter `json:"anchor,omitempty"`
 	Settled bool    `json:"settled,omitempty"`
-	// Joiners lists the nodes that the next view may have admitted. It matters only under a leader of release 0.1
-	// or 0.2, because those releases have no anchor.
+	// Joiners lists the nodes that the next view may have admitted. Only a record that release 0.1 or 0.2 has stored
+	// contains any, because those releases have no anchor.
 	Joiners []Voter `json:"joiners,omitempty"`
 	// Closed is set if the instance was shut down, or if its last member left gracefully.
 	Closed bool `json:"closed"`

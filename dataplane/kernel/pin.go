@@ -253,7 +253,7 @@ func removePins(dir string) error {
 	return nil
 }
 
-// detachRail detaches a rail's entry program in every mode, because there may be two after an upgrade or a rollback.
+// detachRail detaches a rail's entry program in every mode, because there may be two after a crash.
 // The interface may no longer exist.
 func detachRail(dir string, rail int, d *attachRecord) error {
 	for _, h := range []*hook{hookXDP, hookTC} {

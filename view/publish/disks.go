@@ -19,7 +19,7 @@ type RetainedDisk struct {
 	Maintenance    bool `json:"maintenance,omitempty"`     // Host is under network maintenance, which suspends expiry
 	MachineDeleted bool `json:"machine_deleted,omitempty"` // the VM no longer exists, so a restore needs DiskRequest.To
 
-	Reason RetentionReason `json:"reason,omitempty"` // empty if Host runs release 0.6 or older
+	Reason RetentionReason `json:"reason,omitempty"` // why the disk was retained
 	Serial uint32          `json:"serial,omitempty"` // see VirtualDisk.Serial; 0 if it is unknown
 	Shared bool            `json:"shared,omitempty"` // the disk is on shared storage, which Host and other hosts see
 	// MissingImage is the path of the image on which the disk depends, if Host does not have that image.

@@ -51,7 +51,7 @@ type Document struct {
 	// may be stale although they are shown as alive, and their other nodes may be in quarantine.
 	UnansweredGroups []uint16 `json:"unanswered_groups,omitempty"`
 
-	// OlderGroups lists those of UnansweredGroups for which the daemon has reached a release that lacks the query.
+	// OlderGroups is never set. It remains for programs that were written for release 0.8.
 	OlderGroups []uint16 `json:"older_groups,omitempty"`
 
 	// Told is the daemon's wall-clock time when it produced this line of a stream. A reader that may lag behind can use
@@ -192,7 +192,7 @@ type GroupDocument struct {
 
 	// Unanswered is true if the daemon has asked the group without success, so that Members lacks the details.
 	Unanswered bool `json:"unanswered,omitempty"`
-	// Older is true if the cause of Unanswered is an older release; see Document.OlderGroups.
+	// Older is never set; see Document.OlderGroups.
 	Older bool `json:"older,omitempty"`
 }
 
@@ -247,7 +247,7 @@ type NodeDocument struct {
 
 	// Unanswered is true if the daemon has asked the node's group without success; see Document.UnansweredGroups.
 	Unanswered bool `json:"unanswered,omitempty"`
-	// Older is true if the cause of Unanswered is an older release; see Document.OlderGroups.
+	// Older is never set; see Document.OlderGroups.
 	Older bool `json:"older,omitempty"`
 }
 

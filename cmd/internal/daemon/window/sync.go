@@ -53,7 +53,7 @@ func (s *Synchronizer) Read() (*rpc.ClockReading, error) {
 }
 
 // Run reads the parent's clock for each new root and after each join, until ctx ends. It retries less and less often,
-// because the parent may run a release without the query.
+// because the parent may stay unreachable for a long time.
 func (s *Synchronizer) Run(ctx context.Context) {
 	var last Position
 	var due time.Time

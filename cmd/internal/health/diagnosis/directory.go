@@ -54,8 +54,8 @@ type retry struct {
 }
 
 // directory knows the addresses of peers, and whether a lost ping to a peer is evidence. A node holds only the roster
-// of its own group, and silence from a release without pings looks like a cut. The directory therefore asks the peer's
-// leader, which has the roster and hears the peer's version in each heartbeat reply. It repeats no query while all
+// of its own group, and silence from a peer without the signing key looks like a cut. The directory therefore asks the
+// peer's leader, which has the roster and hears its keys in each heartbeat reply. It repeats no query while all
 // pings are answered. One query covers all peers that the node screens in a group, so a node needs at most 13 of them
 // after its start, whatever the size of the cluster.
 //

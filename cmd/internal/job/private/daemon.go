@@ -26,7 +26,7 @@ import (
 const (
 	daemonName = "rollcalld"
 	configName = "rollcall.toml"
-	recordName = "state/record.json" // recordName is the founder's record, whose format is fixed by the releases.
+	recordName = "state/record.json" // recordName is the founder's record; see package statedir.
 	// startSpacing is the shortest time between the first two starts of a daemon. A daemon that has run for longer starts
 	// again immediately, so that it keeps its vote. The time doubles with each start up to startSpacingMax, because a job
 	// at its memory limit can get every new daemon killed.

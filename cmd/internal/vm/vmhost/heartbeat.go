@@ -57,8 +57,7 @@ func (h *Heartbeat) Beat() error {
 // Close releases the heartbeat file.
 func (h *Heartbeat) Close() error { return h.file.Close() }
 
-// Silence returns the time since the latest heartbeat. It returns 0 if no rollcall-vmd holds the file, as is the case
-// with releases up to 0.4.
+// Silence returns the time since the latest heartbeat. It returns 0 if no rollcall-vmd holds the file.
 func Silence(path string) time.Duration {
 	f, err := os.Open(path)
 	if err != nil {
