@@ -17,12 +17,13 @@
 //
 // # Packages
 //
-// The implementation is below internal, and each package there imports only packages that come
-// before it in this list.
+// Each package imports only packages that come before it in this list. From groupstate on, they are below internal.
 //
 // Shared data:
 //
-//   - rules (not internal): the acceptor (Register) and the vote count (Tally), which the kernel runs too.
+//   - rules: the acceptor (Register) and the vote count (Tally), which the kernel runs too.
+//   - awaiting: the reasons for which a node has no valid view.
+//   - virtual: the table of VMs.
 //   - record: what a founder keeps on disk.
 //   - protocol: messages, configuration and events, and the table that dispatches messages.
 //   - groupstate: what a group has decided, and how that is composed and encoded.
@@ -82,12 +83,12 @@
 //
 //   - The record must be on disk before any other effect. If Config.WriteBehind is set, the write may finish later
 //     unless HostOutput.RecordFirst is set, because a disk can take longer than a leader may stay silent.
-//   - Commands must be applied before frames are sent. If a command requests an immediate heartbeat, that heartbeat
-//     must leave before any later effect.
-//   - A frame that is also addressed to this host must go through [Deliver] before it is sent to other hosts.
-//   - The driver must write a timestamp to its registers with each step, and must not sleep for longer than [MaxSleep].
-//     The write may follow the step's other effects. It includes the maximum sleep (see [DaemonHealth]), so that the
-//     leader does not mistake a sleeping daemon for an unresponsive one.
+//   - Operations must be applied before frames are sent. If an operation requests an immediate heartbeat, that
+//     heartbeat must leave before any later effect.
+//   - A frame that is also addressed to this host must go through [rules.Deliver] before it is sent to other hosts.
+//   - The driver must write a timestamp to its registers with each step, and must not sleep for longer than
+//     [protocol.MaxSleep]. The write may follow the step's other effects. It includes the maximum sleep (see
+//     [rules.DaemonHealth]), so that the leader does not mistake a sleeping daemon for an unresponsive one.
 //   - The driver must send TCP probes to the addresses in HostOutput.TCPProbes, and report the hosts that answered in
 //     HostInput.Answered.
 //

@@ -11,12 +11,10 @@
 //
 // # Terms
 //
-// The exported names predate the terms that the documentation uses:
-//
-//   - A beat is a heartbeat. It also carries the leader's current proposal, so it is the Paxos accept request.
-//   - An echo is a heartbeat reply. It also carries the member's vote.
+//   - A heartbeat also carries the leader's current proposal, so it is the Paxos accept request. Its reply carries the
+//     member's vote.
 //   - An ask is any request frame: a heartbeat, prepare, probe or hand-over (leadership transfer).
-//   - The agent is the daemon, and its stamp is the liveness timestamp that it writes to its registers.
+//   - A stamp is the liveness timestamp that the daemon writes to its registers.
 //   - A seat is a voting slot above level 0, and a place is a host's membership at one level.
 //
 // A round is one heartbeat and its replies. The letter k stands for the number of consecutive rounds that a member must

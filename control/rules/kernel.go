@@ -155,7 +155,7 @@ func (k *Kernel) Due() Time {
 }
 
 // Apply executes one operation. It does not send the heartbeats that become due as a result, so the caller must call
-// Beat.
+// Heartbeat.
 func (k *Kernel) Apply(c *Operation) {
 	p := c.Place()
 	if c.Kind == OperationVacate {

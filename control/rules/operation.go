@@ -27,11 +27,11 @@ const (
 	// one level down.
 	OperationReport OperationKind = 6
 	// OperationHeartbeat is like OperationAsk, but starts one heartbeat per interval (see Tally.Heartbeat) with the
-	// parameters in Beats. If Now is 1, the first heartbeat is sent immediately.
+	// parameters in Heartbeats. If Now is 1, the first heartbeat is sent immediately.
 	//
 	// The operation is ignored if the daemon acted on outdated information: if a member in Silent has replied after
 	// Since or may have had a lease then, or if a member in Stale has reported a daemon that was active within
-	// Beats.GraceNS. It is also ignored under a ballot whose leader has resigned (FlagAway).
+	// Heartbeats.GraceNS. It is also ignored under a ballot whose leader has resigned (FlagAway).
 	OperationHeartbeat OperationKind = 7
 )
 

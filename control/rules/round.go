@@ -52,8 +52,8 @@ func (t *Asking) Due() Time {
 }
 
 // Heartbeat runs one round on a leader, and is called by the heartbeat timer. If a heartbeat is due or was requested,
-// Beat evaluates the previous rounds, casts the leader's own vote, and returns the heartbeat and its destinations. The
-// destinations include the leader's own slot.
+// Heartbeat evaluates the previous rounds, casts the leader's own vote, and returns the heartbeat and its destinations.
+// The destinations include the leader's own slot.
 //
 // A heartbeat can be sent up to a quarter of an interval early, to tolerate timer jitter. A requested heartbeat between
 // two regular ones does not shift the schedule. It counts for failure detection only if at least three quarters of an
@@ -67,7 +67,7 @@ func (t *Asking) Due() Time {
 //
 // If work has been waiting for the daemon for too long, the tally resigns with a final heartbeat (see resign.go).
 //
-// The argument upper is the register that represents this group at the level above. If Beats.Upper is set, the
+// The argument upper is the register that represents this group at the level above. If Heartbeats.Upper is set, the
 // heartbeat passes down its epoch and lease. Otherwise upper may be nil.
 func (t *Tally) Heartbeat(now Time, r, upper *Register) (f Frame, to Bitmap, wake Wake, sent bool) {
 	if t.Heartbeating == 0 {

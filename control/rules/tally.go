@@ -86,7 +86,7 @@ type Member struct {
 }
 
 // Tally tracks the votes, promises and liveness of a group's members on the node that sends requests to them. Receive
-// and Beat are the specification that the C code must match.
+// and Heartbeat are the specification that the C code must match.
 type Tally struct {
 	Asking
 	Heard   [Slots]Heard

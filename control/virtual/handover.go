@@ -4,7 +4,7 @@ package virtual
 // table decides which copy continues. For the migration with the number N (Machine.Since), it passes through these
 // states:
 //
-//	State         Host         Next         Moving  Since  Order that leads to it
+//	State         Host         Next         Moving  Since  Command that leads to it
 //	transferring  source       destination  yes     N      OrderMove
 //	handed over   destination  source       yes     N+1    OrderMoved with To, from the destination
 //	taken         destination  any          no      N+1    OrderStay from the destination, once the guest runs there

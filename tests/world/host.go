@@ -7,7 +7,7 @@ import (
 	"rollcall/control/rules"
 )
 
-// Host is a simulated host: its clock, its kernel, its network and the checkers that observe it. Driver and Beat
+// Host is a simulated host: its clock, its kernel, its network and the checkers that observe it. Driver and Heartbeat
 // implement the behavior that is the same in every simulation on top of this interface.
 type Host interface {
 	Clock() rules.Time
@@ -22,7 +22,7 @@ type Host interface {
 	// ObserveRequest records a request frame before any register receives it.
 	ObserveRequest(*rules.Outgoing)
 	SendFrame(f rules.Frame, to rules.Bitmap) // SendFrame sends a copy of a request frame to each of the slots.
-	// Heartbeat sends a heartbeat with the package's Beat function and schedules the next one.
+	// Heartbeat sends a heartbeat with the package's Heartbeat function and schedules the next one.
 	Heartbeat(level uint8)
 
 	Write(*record.InstanceRecord)      // Write stores a founder's record on the host's disk.
@@ -99,7 +99,7 @@ func (d Driver) Publish(out *protocol.HostOutput) error {
 }
 
 // Heartbeat sends the heartbeat of a level if one is due or was requested, and reports whether it sent one. If retry is
-// set, Beat also sends the retries for members that missed the previous round.
+// set, Heartbeat also sends the retries for members that missed the previous round.
 func Heartbeat(h Host, level uint8, retry bool) (sent bool) {
 	k := h.Kernel(level)
 	if k.Tallies[level].Heartbeating == 0 {

@@ -56,5 +56,5 @@
 // could not report that.
 //
 // This part owns a job's processes and its directory. It runs with the rights of the job's user, and reaches the daemon
-// only through view/publish. Of the other parts of cmd/internal, it may import only host.
+// only through view/publish. It may import the core and the Slurm part.
 package job

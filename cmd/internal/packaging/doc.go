@@ -4,6 +4,4 @@
 //   - version knows the version of this build.
 //   - manual generates the man pages, the completions and the reference.
 //   - monitoring contains the alert rules and the dashboard.
-//
-// Of the other parts of cmd/internal, these packages may import only config.
 package packaging

@@ -59,5 +59,5 @@
 // ignored.
 //
 // The package owns the TCP connections between daemons, and calls the daemon only through the functions in Server and
-// Sender. It may import config and host.
+// Sender.
 package rpc

@@ -1,5 +1,5 @@
 // Package vm groups the packages that run VMs on a host. If you maintain the membership service, you can skip them,
-// because VM hosting builds on the view and takes no part in deciding it.
+// because they build on the view and take no part in deciding it.
 //
 //   - vmd is rollcall-vmd, which runs the VMs of one host. Its subdirectories drive QEMU and libvirt. Start here.
 //   - vc implements rollcall vc, and checks a VM host for rollcall doctor.

@@ -79,7 +79,7 @@ func Serve(ctx context.Context, l net.Listener, handler http.Handler) error {
 			h.Close()
 		}
 	})
-	err := h.Serve(unixsock.RetryingListener{l})
+	err := h.Serve(unixsock.RetryingListener{Listener: l})
 	if !stop() {
 		select {
 		case <-stopped:

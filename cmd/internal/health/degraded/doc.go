@@ -13,7 +13,7 @@
 //   - observer.go starts trials, and renews this node's claims until the loss ends.
 //   - tcp.go finds the members that accept no TCP connection.
 //   - appeal.go names such a member if it leads, and own_port.go lets it step down if it misses changes of the view.
-//   - reception.go keeps a leader that receives nothing from taking missing reports for repairs.
+//   - reception.go keeps a leader from treating missing reports as repairs if it receives nothing.
 //   - host.go reports failed host checks, and keeps them while reports are missing.
 //   - outages.go counts the removals of the group's members.
 //   - summary.go merges the claims of a group at its leader.
