@@ -221,8 +221,9 @@ func (s *railSite) lead() {
 		p, all := s.planes[leader.host], s.slots(level)
 		p.Stamp(0)
 		must.Do(s, p.Apply(rules.Operation{
-			Kind: rules.OperationHeartbeat, Level: uint8(level), Seat: leader.place.Seat(), Ballot: rules.NewBallot(0, 1, slotOf(leader.host, leader.place)),
-			Seq: 1, New: all, Old: all, WindowNS: uint64(planetest.Patience),
+			Kind: rules.OperationHeartbeat, Level: uint8(level), Seat: leader.place.Seat(),
+			Ballot: rules.NewBallot(0, 1, slotOf(leader.host, leader.place)),
+			Seq:    1, New: all, Old: all, WindowNS: uint64(planetest.Patience),
 			Heartbeats: rules.Heartbeats{
 				Committed: 1, Digest: 77, Roster: s.rosters[level].Version(), GraceNS: 1 << 62, StaleMS: 1 << 31,
 				IntervalUS: uint32(siteInterval.Microseconds()), LeaseUS: 1e6, Rounds: endlessRounds,

@@ -193,7 +193,8 @@ func (u *upperGroup) heartbeat() rules.Operation {
 	all := u.allSlots()
 	return rules.Operation{
 		Kind: rules.OperationHeartbeat, Level: 1, Seat: 1, Now: 1, Ballot: u.ballot, Seq: 1, New: all, Old: all, WindowNS: 1e9,
-		Heartbeats: rules.Heartbeats{Digest: 77, Roster: u.roster.Version(), GraceNS: 1 << 62, StaleMS: 1 << 31, IntervalUS: 1e9, LeaseUS: 35e8, Rounds: 5},
+		Heartbeats: rules.Heartbeats{Digest: 77, Roster: u.roster.Version(), GraceNS: 1 << 62, StaleMS: 1 << 31, IntervalUS: 1e9, LeaseUS: 35e8,
+			Rounds: 5},
 	}
 }
 
@@ -290,7 +291,8 @@ func TestUpperHeartbeatGoesToSuccessor(t *testing.T) {
 func TestOnlyVacatingSeatClearsTally(t *testing.T) {
 	u := newUpperGroup(t, plane.TransportUDP, []string{plane.AttachTC, plane.AttachSocket})
 	for i, p := range u.planes {
-		ask := rules.Operation{Kind: rules.OperationAsk, Level: 1, Seat: 1, Ballot: u.ballot, Seq: 1, New: u.allSlots(), Old: u.allSlots(), WindowNS: 1e9}
+		ask := rules.Operation{Kind: rules.OperationAsk, Level: 1, Seat: 1, Ballot: u.ballot, Seq: 1, New: u.allSlots(), Old: u.allSlots(),
+			WindowNS: 1e9}
 		must.Do(t, p.Apply(ask))
 		for seat, want := range []rules.Ballot{u.ballot, 0} {
 			must.Do(t, p.Apply(rules.Operation{Kind: rules.OperationVacate, Level: 1, Seat: uint8(seat)}))

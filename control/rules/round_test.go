@@ -35,7 +35,8 @@ func replyFrom(t *Tally, heartbeat *Frame, after time.Duration, slots ...uint16)
 	for _, s := range slots {
 		f := *heartbeat
 		f.Kind, f.From, f.To, f.Ask = KindReply, s, 0, Ask{}
-		f.Reply = Reply{Incarnation: 100 + uint64(s), Promised: heartbeat.Ballot, Accepted: Proposal{Ballot: heartbeat.Ballot, Seq: heartbeat.Ask.Seq}}
+		f.Reply = Reply{Incarnation: 100 + uint64(s), Promised: heartbeat.Ballot,
+			Accepted: Proposal{Ballot: heartbeat.Ballot, Seq: heartbeat.Ask.Seq}}
 		t.Receive(heartbeat.Sent.Add(after), &f)
 	}
 }
@@ -387,7 +388,8 @@ func TestLateFirstViewGivesMembersKRounds(t *testing.T) {
 		heartbeat()
 	}
 	heartbeat(1)
-	decision := Operation{Kind: OperationHeartbeat, Ballot: a.Ballot, Seq: a.Seq, New: a.New, Old: a.Old, WindowNS: a.WindowNS, Heartbeats: a.Heartbeats}
+	decision := Operation{Kind: OperationHeartbeat, Ballot: a.Ballot, Seq: a.Seq, New: a.New, Old: a.Old, WindowNS: a.WindowNS,
+		Heartbeats: a.Heartbeats}
 	decision.Heartbeats.Committed = a.Seq
 	a.apply(&decision)
 	for missed := range a.Rounds + 1 {

@@ -269,7 +269,8 @@ func TestExitedDaemonIsStaleImmediately(t *testing.T) {
 		health uint16
 		stale  Bitmap
 	}{{3, Bitmap{}}, {3 | HealthOrphaned, Of(1)}, {3, Bitmap{}}} {
-		f := Frame{Kind: KindReply, From: 1, Ballot: tally.Ballot, Round: tally.Round, Reply: Reply{Incarnation: 7, DaemonAgeMS: 12, Health: c.health}}
+		f := Frame{Kind: KindReply, From: 1, Ballot: tally.Ballot, Round: tally.Round,
+			Reply: Reply{Incarnation: 7, DaemonAgeMS: 12, Health: c.health}}
 		if o := tally.Receive(1, &f); o.Reason != ReasonReplyTaken {
 			t.Fatalf("echo: %+v", o)
 		}

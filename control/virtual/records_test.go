@@ -37,7 +37,8 @@ func TestNoRemovalLetsHostsDeleteDisks(t *testing.T) {
 	table := recordedTable(t, nil)
 	smaller := table.Clusters[0].Spec
 	smaller.Count = 2
-	for _, o := range []Command{{Kind: CommandApply, Spec: &smaller}, {Kind: CommandScale, Names: "db", Count: 2}, {Kind: CommandDelete, Names: "db3"}} {
+	for _, o := range []Command{{Kind: CommandApply, Spec: &smaller}, {Kind: CommandScale, Names: "db", Count: 2},
+		{Kind: CommandDelete, Names: "db3"}} {
 		next := mustApply(t, table, o)
 		r, found := next.Records.find(3)
 		if !found || r.Ended == 0 || r.Marks != 0 || r.Identity != recordNamed(table, "db3").Identity {
@@ -92,7 +93,8 @@ func TestOlderLeaderCarriesRecords(t *testing.T) {
 	if !bytes.Equal(old.Encode(), table.Encode()) || old.check() != nil {
 		t.Fatalf("an older release reads another table: %v", old.check())
 	}
-	changed := mustGive(t, mustGive(t, &old, Command{Kind: CommandDelete, Names: "db2"}), Command{Kind: CommandCreate, Spec: spec("web", 1), Key: "web"})
+	changed := mustGive(t, mustGive(t, &old, Command{Kind: CommandDelete, Names: "db2"}),
+		Command{Kind: CommandCreate, Spec: spec("web", 1), Key: "web"})
 	back, err := Parse(mustGive(t, changed, Command{Kind: CommandAway, Host: "cn00001"}).Encode())
 	if err != nil {
 		t.Fatal(err)

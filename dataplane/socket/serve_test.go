@@ -343,9 +343,11 @@ func fuzzRegisters() (*[rules.Places]rules.Register, *[rules.Levels]rules.Tally)
 	registers, tallies := new([rules.Places]rules.Register), new([rules.Levels]rules.Tally)
 	for p, slot := range map[rules.Place]uint16{0: 1, 2: 1, 3: rules.FirstSeat} {
 		r, t := &registers[p], &tallies[p.Level()]
-		rules.Apply(&rules.Operation{Kind: rules.OperationJoin, Level: p.Level(), Seat: p.Seat(), Cluster: 1, Instance: 1, Group: 1, Slot: slot}, r, t)
+		rules.Apply(&rules.Operation{Kind: rules.OperationJoin, Level: p.Level(), Seat: p.Seat(), Cluster: 1, Instance: 1, Group: 1, Slot: slot},
+			r, t)
 		rules.Apply(&rules.Operation{Kind: rules.OperationHold, Rosters: [rules.HeldRosters]uint64{7}}, r, t)
-		r.State, r.Incarnation, r.Promised, r.HeartbeatAt, r.IntervalUS, r.Rounds = rules.RegisterMember, 11, rules.NewBallot(0, 1, slot), 4e9, 1000, 5
+		r.State, r.Incarnation, r.Promised = rules.RegisterMember, 11, rules.NewBallot(0, 1, slot)
+		r.HeartbeatAt, r.IntervalUS, r.Rounds = 4e9, 1000, 5
 		if p.Votes() {
 			rules.Apply(&rules.Operation{Kind: rules.OperationAsk, Ballot: rules.NewBallot(0, 1, slot), Seq: 2, WindowNS: 1e9}, r, t)
 			t.Members[0].Expected, t.Members[12].Expected = 10, 0x0123456789abcdef

@@ -35,7 +35,7 @@ var detectionMutants = []mutant{
 	},
 	{
 		name:    "a leader sends no heartbeat retries",
-		patches: []patch{{"rules/retry.go", "rotation(a.Doubtful, beat.Round, maxRetriedPerRound)", "Bitmap{}"}},
+		patches: []patch{{"rules/retry.go", "rotation(a.Doubtful, heartbeat.Round, maxRetriedPerRound)", "Bitmap{}"}},
 		check:   "sim TestOneWayCuts", breaks: "has no valid view",
 	},
 	{
@@ -61,8 +61,8 @@ var detectionMutants = []mutant{
 	{
 		name: "the kernel removes a stale member whose daemon has resumed",
 		patches: []patch{{"rules/operation.go",
-			"<= c.Beats.GraceNS {",
-			"<= c.Beats.GraceNS && c.Kind == 0 {"}},
+			"<= c.Heartbeats.GraceNS {",
+			"<= c.Heartbeats.GraceNS && c.Kind == 0 {"}},
 		check: "../control/rules TestHeartbeatOperationIgnoredIfDaemonReturned", breaks: "daemon silent for 2000 ms: command ignored = false",
 	},
 	{

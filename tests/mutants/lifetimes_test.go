@@ -195,7 +195,7 @@ var lifetimeMutants = []mutant{
 	},
 	{
 		name:    "a node forgets its vote and keeps its incarnation",
-		patches: []patch{{"internal/node/bootstrap.go", "n.Command(rules.Operation{Kind: rules.OperationVacate})", ""}},
+		patches: []patch{{"internal/node/bootstrap.go", "n.Operate(rules.Operation{Kind: rules.OperationVacate})", ""}},
 		check:   "sim TestVoterRejoinsARunningClusterWithoutItsProposer", breaks: "a new incarnation",
 	},
 	{

@@ -76,7 +76,8 @@ func (g *group) isSteadyFollower(h *host, slot uint16, t *rules.Tally) bool {
 		return false
 	}
 	r, heard := &h.reg, &t.Heard[slot]
-	return r.State == rules.RegisterMember && r.Slot == slot && r.Promised == t.Ballot && r.HeartbeatBallot == t.Ballot && r.HeartbeatRound == t.Round &&
+	return r.State == rules.RegisterMember && r.Slot == slot && r.Promised == t.Ballot && r.HeartbeatBallot == t.Ballot &&
+		r.HeartbeatRound == t.Round &&
 		r.Accepted.Ballot == t.Ballot && r.Accepted.Seq == t.Seq && r.Committed.Seq == t.Seq && heard.Round == t.Round && heard.InTime&3 == 3
 }
 

@@ -44,7 +44,8 @@ func TestSuccessorMessageCount(t *testing.T) {
 		if s.Epochs > epochs+1 { // A heartbeat reply overtook the content, so the first epoch removed no node.
 			delete(got, protocol.MessageInvite)
 		}
-		want := map[protocol.MessageKind]int{protocol.MessageJoin: 3, protocol.MessageAnswer: 2, protocol.MessageGroupState: 1, protocol.MessageHeld: 1}
+		want := map[protocol.MessageKind]int{protocol.MessageJoin: 3, protocol.MessageAnswer: 2, protocol.MessageGroupState: 1,
+			protocol.MessageHeld: 1}
 		if !maps.Equal(got, want) {
 			t.Errorf("after the crash of %s the messages were %v, want %v", gone.name, got, want)
 		}

@@ -20,7 +20,8 @@ func drawReforms(seed uint64) Options {
 	}
 	for range 2 {
 		o.Plan = append(o.Plan, inGroup(faultShatter))
-		for i, on := range [][]Moment{{momentAppoint}, {momentDecide}, {momentPropose}, {momentBootstrap, momentPropose}, {momentPropose, momentElect}} {
+		for i, on := range [][]Moment{{momentAppoint}, {momentDecide}, {momentPropose}, {momentBootstrap, momentPropose},
+			{momentPropose, momentElect}} {
 			m := inGroup(pick(r, faultRegroup, faultRegroup, faultRegroup, faultHeal, faultStall, faultStall, faultCrash))
 			if i < 3 && r.IntN(4) > 0 { // The appointed host is slow, so the old generation has time to continue.
 				m.Fault, m.Lag = []Fault{faultStop, faultRegroup, faultCont}[i], 3*o.Latency+m.Lag

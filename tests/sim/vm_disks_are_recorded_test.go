@@ -25,7 +25,8 @@ func (s scenario) recordDisks() {
 		for _, m := range table.Clusters[0].Machines {
 			if c := &table.Clusters[0]; m.Host == h.name {
 				report := &virtual.DiskReport{Identity: table.RecordOf(c, &m).Identity, Disk: virtual.Disk{Serial: 1, Shared: !s.LocalDisks}}
-				s.vmChecker.SubmitCommand(h.machines, c.Name, virtual.Command{Kind: virtual.CommandDisk, Names: c.MachineName(&m), Host: h.name, Disk: report})
+				s.vmChecker.SubmitCommand(h.machines, c.Name,
+					virtual.Command{Kind: virtual.CommandDisk, Names: c.MachineName(&m), Host: h.name, Disk: report})
 			}
 		}
 	}

@@ -57,7 +57,9 @@ func neverSelected(results []result) (missing []result) {
 // withGate adds a failure for each test that no layer has selected.
 func withGate(results []result) []result {
 	for _, r := range neverSelected(results) {
-		results = append(results, result{Package: r.Package, Test: r.Test, Outcome: failed, Reason: "the test ran in none of its suites: " + r.Reason})
+		results = append(results, result{
+			Package: r.Package, Test: r.Test, Outcome: failed, Reason: "the test ran in none of its suites: " + r.Reason,
+		})
 	}
 	return results
 }

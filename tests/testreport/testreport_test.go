@@ -83,7 +83,8 @@ func skipping(reason string) string {
 
 // marked returns the events of a test that sets an attribute, and then skips.
 func marked(key, value string) string {
-	return started + `{"Action":"attr","Package":"rollcall/p","Test":"TestA","Key":"` + key + `","Value":"` + value + `"}` + "\n" + skipping("a message")
+	return started + `{"Action":"attr","Package":"rollcall/p","Test":"TestA","Key":"` + key + `","Value":"` + value + `"}` +
+		"\n" + skipping("a message")
 }
 
 // replay returns a command that prints events, and then runs a line of shell code.
@@ -103,11 +104,14 @@ func TestVerdictOfLayer(t *testing.T) {
 	}{
 		{"pass", release, replay(passing, ""), nil, "\n1 passed, 0 failed, 0 skipped\n0 retried, 0 inconclusive\n"},
 		{"skip", policy{}, replay(skipping("needs QEMU"), ""), nil, "Skipped: needs QEMU\n    p (l) TestA\n\n0 passed, 0 failed, 1 skipped\n"},
-		{"skip in CI", ci, replay(skipping("needs QEMU"), ""), errFailed, "SkipForHost: needs QEMU\n    p (l) TestA\n\n0 passed, 1 failed, 0 skipped\n"},
+		{"skip in CI", ci, replay(skipping("needs QEMU"), ""), errFailed,
+			"SkipForHost: needs QEMU\n    p (l) TestA\n\n0 passed, 1 failed, 0 skipped\n"},
 		{"no wording excuses a skip", ci, replay(skipping("inconclusive: make test-vm"), ""), errFailed, "\n0 passed, 1 failed, 0 skipped\n"},
-		{"limit of the host", release, replay(marked(must.AttrHostLacks, "no tcx"), ""), nil, "Skipped: no tcx\n    p (l) TestA\n\n0 passed, 0 failed"},
+		{"limit of the host", release, replay(marked(must.AttrHostLacks, "no tcx"), ""), nil,
+			"Skipped: no tcx\n    p (l) TestA\n\n0 passed, 0 failed"},
 		{"only other suites", policy{}, replay(marked(must.AttrLeftOut, "vm"), ""), errFailed, "Failed: no test ran\n"},
-		{"inconclusive in CI", ci, replay(marked(must.AttrInconclusive, "x"), ""), nil, "\n0 passed, 0 failed, 0 skipped\n0 retried, 1 inconclusive\n"},
+		{"inconclusive in CI", ci, replay(marked(must.AttrInconclusive, "x"), ""), nil,
+			"\n0 passed, 0 failed, 0 skipped\n0 retried, 1 inconclusive\n"},
 		{"inconclusive in a release", release, replay(marked(must.AttrInconclusive, "x"), ""), errFailed, "An inconclusive test fails this run."},
 		{"no test", policy{}, replay(ended, ""), errFailed, "Failed: no test ran\n"},
 		{"exit status", policy{}, replay(passing, "exit 3"), errFailed, "Failed: the command failed: exit status 3\n"},

@@ -139,7 +139,9 @@ func (f *Founder) NoteState(now rules.Time, m *protocol.Message) {
 	if m.Answer != nil && m.Answer.Status == protocol.AnswerMember {
 		heard.leader = m.Answer.Why
 		old := slices.DeleteFunc(f.LeaderReports, func(s PeerState) bool { return s.From.Name == m.From.Name || now.Since(s.at) > protocol.FreshFor })
-		f.LeaderReports = append(old, PeerState{From: m.From, at: now, state: record.BootstrapState{Register: m.State.Register}, leader: heard.leader})
+		f.LeaderReports = append(old, PeerState{
+			From: m.From, at: now, state: record.BootstrapState{Register: m.State.Register}, leader: heard.leader,
+		})
 	}
 	if s := f.stateOf(m.From.Name); s != nil {
 		if !record.Same(&s.state.Record, &heard.state.Record) {

@@ -61,7 +61,8 @@ func (f *Founder) canElectLeader(n Node, known *record.InstanceRecord) bool {
 		}
 		return promised.Generation() <= record.Current(known).Generation
 	}
-	return !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned), func(old record.BootstrapVote) bool { return !record.IsQuorum(&old, holds) })
+	return !slices.ContainsFunc(record.PossiblyRunning(known, f.Abandoned),
+		func(old record.BootstrapVote) bool { return !record.IsQuorum(&old, holds) })
 }
 
 // missesProbes reports whether the named node holds a register that answers queries, but no frames.

@@ -31,7 +31,8 @@ func (l *Leader) detectFailures(n *member.State) rules.Sweep {
 			l.failures.suspects.Set(s)
 		}
 		l.states[s] = member.Condition{
-			Silent: l.failures.suspects.Has(s), Paused: t.Frozen.Has(s), Stale: h.Answered != 0 && h.DaemonAgeMS > uint32(staleAfter/time.Millisecond),
+			Silent: l.failures.suspects.Has(s), Paused: t.Frozen.Has(s),
+			Stale: h.Answered != 0 && h.DaemonAgeMS > uint32(staleAfter/time.Millisecond),
 		}.State()
 		if missed < k || !sweep.Judged.Has(s) || unwitnessed {
 			continue

@@ -151,9 +151,10 @@ func TestFounderRemembersReportedVoters(t *testing.T) {
 			}
 		}
 		if heard {
-			step(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", Instance: 1, From: fixture.Peer("x", 7), State: &record.BootstrapState{
-				Register: 1, Record: record.InstanceRecord{Instance: 1, Epoch: 9, Voters: []record.Voter{{Name: "x", RPC: "x:7746"}}},
-			}})
+			step(&protocol.Message{Kind: protocol.MessageState, Cluster: "story", Instance: 1, From: fixture.Peer("x", 7),
+				State: &record.BootstrapState{
+					Register: 1, Record: record.InstanceRecord{Instance: 1, Epoch: 9, Voters: []record.Voter{{Name: "x", RPC: "x:7746"}}},
+				}})
 			if kept == nil || kept.Epoch != 9 || len(kept.Voters) != 1 || kept.Voters[0].Name != "x" {
 				t.Fatalf("the founder recorded %+v, want epoch 9 with voter x", kept)
 			}
@@ -318,7 +319,8 @@ func TestProposerSkipsWaitIfAllAnswered(t *testing.T) {
 		{"another node has not asked to join", record.InstanceRecord{}, []*protocol.Message{b, c}, 0},
 		{"another node holds a register", record.InstanceRecord{}, []*protocol.Message{b, c, join(2)}, 0},
 		{"a founder holds a register", record.InstanceRecord{}, []*protocol.Message{state("b", record.BootstrapState{Register: 2}), c, join(0)}, 0},
-		{"a founder knows of an instance", record.InstanceRecord{}, []*protocol.Message{state("b", record.BootstrapState{Record: open}), c, join(0)}, 0},
+		{"a founder knows of an instance", record.InstanceRecord{},
+			[]*protocol.Message{state("b", record.BootstrapState{Record: open}), c, join(0)}, 0},
 		{"all answer, and the other founders lost their records of a closed instance", closed, []*protocol.Message{b, c}, 4},
 		{"a majority of a closed instance's voters may hold registers", closed,
 			[]*protocol.Message{state("b", record.BootstrapState{Register: 3}), c}, 0},

@@ -21,7 +21,8 @@ func TestLeaderOfEndedGenerationAlwaysStops(t *testing.T) {
 		view := rules.Proposal{Ballot: rules.NewBallot(1, 2, 2), Seq: 4, New: rules.Of(2), Old: rules.Of(1, 2)}
 		old.Role, old.Reg = member.Leader, rules.Register{State: rules.RegisterMember, Instance: 1, Slot: 2, Promised: view.Ballot, Accepted: view}
 		old.Record.InstanceRecord = record.InstanceRecord{Instance: 1, Generation: 1, Epoch: 4, Voters: []record.Voter{{Name: "c"}}}
-		old.HandleBootstrapState(&protocol.Message{Kind: protocol.MessageState, From: fixture.Peer("a", 1), State: &record.BootstrapState{Record: later}})
+		old.HandleBootstrapState(&protocol.Message{Kind: protocol.MessageState, From: fixture.Peer("a", 1),
+			State: &record.BootstrapState{Record: later}})
 		if old.Role == member.Leader {
 			t.Errorf("%s: the node still leads generation 1, and announces generation %d", name, old.Record.Generation)
 		}

@@ -286,7 +286,8 @@ func TestMemberThatCannotAcceptAsksWhetherItWasRemoved(t *testing.T) {
 			reg.Accepted.Ballot = reg.HeartbeatBallot
 		}
 		input := protocol.Input{Register: &reg, Tally: new(rules.Tally)}
-		for reg.HeartbeatAt = start; askedAfter == 0 && reg.HeartbeatAt.Since(start) < time.Minute; reg.HeartbeatAt = reg.HeartbeatAt.Add(reg.Interval()) {
+		reg.HeartbeatAt = start
+		for ; askedAfter == 0 && reg.HeartbeatAt.Since(start) < time.Minute; reg.HeartbeatAt = reg.HeartbeatAt.Add(reg.Interval()) {
 			if n.Step(reg.HeartbeatAt, input); n.Joiner.Attempts > 0 {
 				askedAfter = reg.HeartbeatAt.Since(start)
 			}

@@ -115,7 +115,9 @@ func (ck *Checker) Placed(h *Host, k Epoch, groups []*view.Group, table *virtual
 			switch {
 			case m.Host != h.Name:
 			case m.Stopped:
-				ck.SubmitCommand(h, c.Name, virtual.Command{Kind: virtual.CommandRelease, Names: c.MachineName(m), Host: h.Name, Version: table.Version})
+				ck.SubmitCommand(h, c.Name, virtual.Command{
+					Kind: virtual.CommandRelease, Names: c.MachineName(m), Host: h.Name, Version: table.Version,
+				})
 			case ck.reportsDisk(table, c, m):
 				ck.reportDisk(h, table, c, m)
 			case ck.created > 0 && m.ID%4 == 0: // In runs with random orders, some VMs fail on every host.

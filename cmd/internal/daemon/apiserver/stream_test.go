@@ -58,7 +58,8 @@ func TestChangeStreamSendsOnlyDifferences(t *testing.T) {
 			{"a newcomer", "3 true cn004:alive of 4;", func(d *publish.Document) {
 				d.Members = append(d.Members, publish.Member{Name: "cn004", State: view.Alive})
 			}},
-			{"a node is no longer listed", "3 false cn001:alive cn002:gone cn003:gone of 3;", func(d *publish.Document) { d.Members = d.Members[:3] }},
+			{"a node is no longer listed", "3 false cn001:alive cn002:gone cn003:gone of 3;",
+				func(d *publish.Document) { d.Members = d.Members[:3] }},
 		} {
 			if c.change != nil {
 				set(c.change)

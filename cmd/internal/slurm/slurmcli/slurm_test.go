@@ -215,7 +215,8 @@ func TestSlurmWaitsForTheGracePeriod(t *testing.T) {
 	f.Set(func(d *publish.Document) {
 		d.GracePeriodMS, d.Members[3].Since = new(int64(time.Hour/time.Millisecond)), removed
 	})
-	if r := invoke(t.Context(), f.Socket, "slurm", "status", s.config(), "-o", "json"); !strings.Contains(r.Stdout, `"verdict":"grace","grace_ends":`) {
+	const inGrace = `"verdict":"grace","grace_ends":`
+	if r := invoke(t.Context(), f.Socket, "slurm", "status", s.config(), "-o", "json"); !strings.Contains(r.Stdout, inGrace) {
 		t.Errorf("with the cluster's grace period of an hour: %v", r)
 	}
 	s.write(t, "slurm.toml", fmt.Sprintf("state_dir = %q\ngrace_period = \"1500ms\"\n", s.dir))

@@ -139,7 +139,9 @@ func availabilityCommands(t *virtual.Table, node string, listed, vmdRunning bool
 	case available && away:
 		commands = append(commands, virtual.Command{Kind: virtual.CommandBack, Host: node})
 	case !available && (len(giveUp) > 0 || listed && !away):
-		commands = append(commands, virtual.Command{Kind: virtual.CommandAway, Names: strings.Join(giveUp, ","), Host: node, Version: t.Version, Why: why})
+		commands = append(commands, virtual.Command{
+			Kind: virtual.CommandAway, Names: strings.Join(giveUp, ","), Host: node, Version: t.Version, Why: why,
+		})
 	}
 	return commands
 }

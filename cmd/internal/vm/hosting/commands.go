@@ -17,7 +17,8 @@ import (
 
 // hostOnlyCommands are the kinds of command with which hosts report on their VMs. Operators must not submit them.
 var hostOnlyCommands = []virtual.CommandKind{
-	virtual.CommandRelease, virtual.CommandFail, virtual.CommandRun, virtual.CommandAway, virtual.CommandBack, virtual.CommandMoved, virtual.CommandStay,
+	virtual.CommandRelease, virtual.CommandFail, virtual.CommandRun, virtual.CommandAway, virtual.CommandBack,
+	virtual.CommandMoved, virtual.CommandStay,
 	virtual.CommandDisk, virtual.CommandFound, virtual.CommandStable, virtual.CommandYield, virtual.CommandAdopt,
 }
 

@@ -169,7 +169,8 @@ func TestOnlyNewDisksNeedTheImage(t *testing.T) {
 		}
 	}
 	s.SetTable(s.Table().Place(nil)) // The VMs now wait for their hosts.
-	for _, o := range []virtual.Command{{Kind: virtual.CommandScale, Names: c.Name, Count: c.Count + 1}, {Kind: virtual.CommandAbandon, Names: "mpi1"}} {
+	for _, o := range []virtual.Command{{Kind: virtual.CommandScale, Names: c.Name, Count: c.Count + 1},
+		{Kind: virtual.CommandAbandon, Names: "mpi1"}} {
 		if err := validateCommand(v, true, s.Table(), s.Installed().Cluster.Top, &o); err == nil || !strings.Contains(err.Error(), "removed.qcow2") {
 			t.Errorf("%s gives %v, want a refusal for the image", o.Kind, err)
 		}
