@@ -60,9 +60,9 @@ type Operation struct {
 	Old         Bitmap
 	Rosters     [HeldRosters]uint64
 	Below       Report
-	Heartbeats  Heartbeats
-	Silent      Bitmap // the members that the proposal removes because they did not reply
-	Stale       Bitmap // the members that the proposal removes because their daemons are unresponsive
+	Heartbeats  Heartbeats `layout:"Beats"`
+	Silent      Bitmap     // the members that the proposal removes because they did not reply
+	Stale       Bitmap     // the members that the proposal removes because their daemons are unresponsive
 	Since       Time
 }
 

@@ -14,7 +14,7 @@ type Heartbeats struct {
 	Tell        uint64 // the last round in which heartbeats also go to Parted
 	Parted      Bitmap // the recently removed nodes, which need to learn of their removal
 	Withheld    Bitmap // the members whose leases must not be extended, even if they reply
-	OwnSlots    Bitmap // the leader host's own slots, which need no retries and serve as no relays
+	OwnSlots    Bitmap `layout:"Kin"` // the leader host's own slots, which need no retries and serve as no relays
 	CalmUntil   Time   // the time by which all leases from earlier leaders have expired
 	Began       uint64 // the number of the group's first view, if this leader proposed it; otherwise 0
 	IntervalUS  uint32 // the heartbeat interval in microseconds

@@ -19,14 +19,14 @@ type Asking struct {
 	Latest    uint64 // the highest round in which a member first voted for the proposal
 	Quorate   uint64 // the value of Latest when the quorum was reached; 0 until then
 
-	Heartbeats
-	Heartbeating uint32 // 1 while heartbeats are being sent
-	Requested    uint32 // 1 if the daemon has requested an immediate heartbeat
+	Heartbeats   `layout:"Beats"`
+	Heartbeating uint32 `layout:"Beating"` // 1 while heartbeats are being sent
+	Requested    uint32 `layout:"Ordered"` // 1 if the daemon has requested an immediate heartbeat
 	Away         uint32 // 1 if the tally has resigned (FlagAway), which is final for Ballot
 	_            uint32
 	DueAt        Time     // when the next heartbeat is due
 	Suspects     Bitmap   // Sweep.Suspects at the last heartbeat
-	Failed       Bitmap   // Sweep.Failed at the last heartbeat
+	Failed       Bitmap   `layout:"Fallen"` // Sweep.Failed at the last heartbeat
 	QuorumAt     uint64   // the last round that a quorum answered
 	Attended     uint64   // the last round at which no work was waiting, or after which the daemon ran
 	ReportAt     Time     // when the daemon was last woken for a child group's report
@@ -47,9 +47,9 @@ type Heard struct {
 	InTime      uint64           // the rounds answered within WindowNS and without a higher promise
 	Entered     uint64           // the last round before the member entered the view
 	Rails       [RailsMax]uint64 // the highest round answered on each rail
-	ReplyAt     Time             // the arrival time of the last heartbeat reply or promise
+	ReplyAt     Time             `layout:"EchoAt"` // the arrival time of the last heartbeat reply or promise
 	AnswerAt    Time             // the arrival time of the last timely probe reply, under any ballot
-	DaemonAgeMS uint32           // the daemon's age in the latest reply; NoDaemon if the daemon has exited
+	DaemonAgeMS uint32           `layout:"AgentAgeMS"` // the daemon's age in the latest reply; NoDaemon if the daemon has exited
 	Strayed     uint32           // 1 if the latest reply shows a promise to a higher ballot
 }
 
@@ -68,14 +68,14 @@ type Member struct {
 	State       uint32 // a view.State, for tools that read the BPF map
 	Expected    uint64 // the slot's incarnation in the roster; zero if the slot is empty
 	Round       uint64 // the round of the latest reply
-	ReplyAt     Time   // the arrival time of the latest reply
+	ReplyAt     Time   `layout:"EchoAt"` // the arrival time of the latest reply
 	Promised    Ballot
 	Accepted    Proposal
 	Committed   uint64
 	Roster      uint64
 	RTTNS       uint64 // the round-trip time of the latest reply
 	SilenceUS   uint32
-	DaemonAgeMS uint32
+	DaemonAgeMS uint32 `layout:"AgentAgeMS"`
 	Health      uint16
 	WireMin     uint8
 	WireMax     uint8

@@ -49,8 +49,8 @@ type pace struct {
 	FrameAt    [clockFrames]rules.Time
 	LateNS     uint64
 	LatestNS   uint64
-	Hasty      uint64 // consecutive clock frames that arrived much too early
-	Heartbeats [rules.Levels]uint64
+	Hasty      uint64               // consecutive clock frames that arrived much too early
+	Heartbeats [rules.Levels]uint64 `layout:"Beats"`
 	Retries    uint64
 	Routed     uint64
 	Unsent     uint64
