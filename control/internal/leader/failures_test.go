@@ -38,3 +38,12 @@ func TestFailuresClearWhenMembersAnswer(t *testing.T) {
 		t.Errorf("former members are still marked as leaving: %v", l.leaving)
 	}
 }
+
+// TestNextHolderOfSlotIsNotLeaving gives away the slot of a group that the leader was about to remove at its request.
+func TestNextHolderOfSlotIsNotLeaving(t *testing.T) {
+	l := failures{leaving: rules.Of(1, 2), retired: rules.Of(3, 4)}
+	l.reassign(rules.Of(1, 3))
+	if l.all() != rules.Of(2, 4) {
+		t.Errorf("the leader would remove the slots %v, want 2 and 4", l.all())
+	}
+}
