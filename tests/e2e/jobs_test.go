@@ -35,6 +35,8 @@ type jobRig struct {
 	*rig
 	dir     string // dir is the working directory of all wrappers.
 	program string // program is the path of the wrappers' rollcall command.
+	// isReleased is true if that command belongs to the previous release, which lacks --kill-wait.
+	isReleased bool
 }
 
 func startJobRig(t *testing.T, o cluster.Options) *jobRig {
@@ -58,7 +60,10 @@ func (r *jobRig) run(node, flags, script string, env ...string) *wrapper {
 	log, err := os.CreateTemp(r.dir, "log.")
 	r.must(err)
 	defer log.Close()
-	cmd := exec.Command(r.program, slices.Concat([]string{"run", "--kill-wait=1s"}, strings.Fields(flags), []string{"--", "sh", "-c", script})...)
+	if !r.isReleased {
+		flags = "--kill-wait=1s " + flags
+	}
+	cmd := exec.Command(r.program, slices.Concat([]string{"run"}, strings.Fields(flags), []string{"--", "sh", "-c", script})...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = r.dir, slices.Concat(os.Environ(), []string{"HOME=" + r.dir}, env), log, log
 	r.must(r.StartOn(node, cmd))
 	w := &wrapper{node: node, log: filepath.Base(log.Name()), cmd: cmd, done: make(chan struct{})}

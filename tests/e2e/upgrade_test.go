@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"flag"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -109,6 +110,30 @@ func TestUpgradeWithAbsentHeads(t *testing.T) {
 			r.agreed(r.without("n01")...)
 		})
 	}
+}
+
+// TestJobRunsThroughUpgrade upgrades the daemons below a job that the release's own wrappers run. The job must continue
+// undisturbed, and must still restart after a crash.
+func TestJobRunsThroughUpgrade(t *testing.T) {
+	must.Suite(t, "upgrade")
+	dir := t.TempDir() // The directory must outlive the cluster's processes.
+	r := &jobRig{
+		rig: build(t, cluster.Options{Nodes: 4, Interval: 200 * time.Millisecond}),
+		dir: dir, program: filepath.Join(filepath.Dir(*releasedDaemon), "rollcall"), isReleased: true,
+	}
+	for _, n := range r.Nodes() {
+		n.SetBinary(*releasedDaemon)
+	}
+	r.startAll()
+	launcher := r.run("n01", "--nodes n[01-04] --restart 1 --min-nodes 3", launcherScript)
+	r.follow(0, r.Names()...)
+	r.rollTo(current(), r.Names()...)
+	r.awaitSteps(10, 0, r.Names()...)
+	r.must(r.Kill("n04"))
+	r.follow(1, r.without("n04")...)
+	r.write("finish", "")
+	r.expectExit(0, "n04", launcher)
+	r.expectOneCopy()
 }
 
 // TestOldReleaseIsRefused starts a node of release 0.6 in a current cluster. The node must stay out, and its status
