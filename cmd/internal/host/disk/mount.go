@@ -3,6 +3,7 @@ package disk
 import (
 	"errors"
 	"fmt"
+	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -36,37 +37,52 @@ func MountOf(path string) (*Mount, error) {
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
 	defer unix.Close(fd)
-	info, err := mountOfDescriptor(fd)
+	mount, err := mountOfDescriptor(fd)
 	if err != nil {
 		return nil, fmt.Errorf("find the mount of %s: %w", path, err)
 	}
-	for name, value := range info.SuperOptions {
-		info.SuperOptions[name] = unescape(value)
-	}
-	return &Mount{Point: unescape(info.MountPoint), Type: info.FSType, Options: info.SuperOptions}, nil
+	return mount, nil
 }
 
-func mountOfDescriptor(fd int) (*procfs.MountInfo, error) {
+// mountOfDescriptor parses only the line that it needs. procfs.GetMounts rejects the whole table if it cannot parse the
+// line of any mount, such as one whose source is "-".
+func mountOfDescriptor(fd int) (*Mount, error) {
 	self, err := procfs.Self()
 	if err != nil {
 		return nil, err
 	}
 	file, fileErr := self.FDInfo(strconv.Itoa(fd))
-	mounts, mountsErr := procfs.GetMounts()
-	if err := errors.Join(fileErr, mountsErr); err != nil {
+	table, tableErr := os.ReadFile("/proc/self/mountinfo")
+	if err := errors.Join(fileErr, tableErr); err != nil {
 		return nil, err
 	}
-	for _, m := range mounts {
-		if strconv.Itoa(m.MountID) == file.MntID {
-			return m, nil
+	for line := range strings.Lines(string(table)) {
+		if strings.HasPrefix(line, file.MntID+" ") {
+			return parseMount(strings.TrimSuffix(line, "\n"))
 		}
 	}
 	return nil, errors.New("/proc/self/mountinfo does not list it")
 }
 
+// mountLine captures the mount point, the type and the file system's options in a line of the mount table.
+var mountLine = regexp.MustCompile(`^(?:[^ ]+ ){4}([^ ]+) .*? - ([^ ]+) [^ ]* (.*)$`)
+
+func parseMount(line string) (*Mount, error) {
+	fields := mountLine.FindStringSubmatch(line)
+	if fields == nil {
+		return nil, fmt.Errorf("/proc/self/mountinfo has the invalid line %q", line)
+	}
+	mount := &Mount{Point: unescape(fields[1]), Type: fields[2], Options: map[string]string{}}
+	for option := range strings.SplitSeq(fields[3], ",") {
+		name, value, _ := strings.Cut(option, "=")
+		mount.Options[name] = unescape(value)
+	}
+	return mount, nil
+}
+
 var octalEscape = regexp.MustCompile(`\\[0-3][0-7]{2}`)
 
-// unescape decodes the characters that the kernel escapes in the mount table, which procfs leaves as they are.
+// unescape decodes the characters that the kernel escapes in the mount table.
 func unescape(field string) string {
 	return octalEscape.ReplaceAllStringFunc(field, func(escape string) string {
 		code, _ := strconv.ParseUint(escape[1:], 8, 8) // The pattern allows only valid numbers.

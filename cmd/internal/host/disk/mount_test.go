@@ -3,6 +3,8 @@ package disk
 import (
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"rollcall/tests/must"
 )
 
@@ -11,6 +13,19 @@ func TestMountOfFindsTheInnermostMount(t *testing.T) {
 	must.Do(t, err)
 	if m.Point != "/proc" || m.Type != "proc" || m.Option("nosuch", "rw=1", "rw") != "rw" {
 		t.Errorf("got %+v", m)
+	}
+}
+
+// The source of a mount may be "-", which is also the separator in the mount table.
+func TestMountOfAllowsHyphenAsSource(t *testing.T) {
+	dir := must.Mount(t, "ramfs", "")
+	must.Do(t, unix.Mount("-", dir, "tmpfs", 0, "size=1m"))
+	defer func() { must.Do(t, unix.Unmount(dir, 0)) }()
+	for path, want := range map[string]string{dir: "tmpfs", "/proc": "proc"} {
+		m, err := MountOf(path)
+		if err != nil || m.Point != path || m.Type != want || m.Option("rw") != "rw" {
+			t.Errorf("MountOf(%s) = %+v, %v, want a writable %s", path, m, err, want)
+		}
 	}
 }
 
