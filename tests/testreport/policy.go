@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 )
 
@@ -54,9 +55,11 @@ func neverSelected(results []result) (missing []result) {
 	return missing
 }
 
-// withGate adds a failure for each test that no layer has selected.
+// withGate adds a failure for each test that no layer has selected. A skip that an installation or a privilege can
+// avoid does not count, because the test may have skipped before it declared its suites.
 func withGate(results []result) []result {
-	for _, r := range neverSelected(results) {
+	isAvoidableSkip := func(r result) bool { return r.Outcome == skipped && !r.IsHostLimit }
+	for _, r := range neverSelected(slices.DeleteFunc(slices.Clone(results), isAvoidableSkip)) {
 		results = append(results, result{
 			Package: r.Package, Test: r.Test, Outcome: failed, Reason: "the test ran in none of its suites: " + r.Reason,
 		})

@@ -109,6 +109,18 @@ func TestOnlyGateFailsForTestThatWasLeftOut(t *testing.T) {
 	}
 }
 
+// The layer unit-as-user allows skips, and a test may require root before it declares its suite.
+func TestGateDoesNotTakeSkipForRun(t *testing.T) {
+	results := []result{
+		{Layer: "unit", Package: "p", Test: "TestA", Outcome: leftOut, Reason: "vm"},
+		{Layer: "unit-as-user", Package: "p", Test: "TestA", Outcome: skipped, Reason: "needs root"},
+	}
+	want := append(slices.Clone(results), result{Package: "p", Test: "TestA", Outcome: failed, Reason: "the test ran in none of its suites: vm"})
+	if diff := cmp.Diff(want, withGate(results)); diff != "" {
+		t.Errorf("results (-want +got):\n%s", diff)
+	}
+}
+
 // A misspelled suite would otherwise drop a test from CI until the release gate notices it.
 func TestEverySuiteIsListed(t *testing.T) {
 	packages, err := parseTests(os.DirFS("../.."))
