@@ -2,6 +2,8 @@ package vc
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -85,9 +87,6 @@ func parseSSHKeys(file []byte) (string, error) {
 			continue
 		}
 		if sshKeyIn(line) == nil {
-			if strings.Contains(line, "ssh-dss ") {
-				return "", fmt.Errorf("line %d is a DSA key, which OpenSSH no longer accepts: create another with ssh-keygen -t ed25519", i+1)
-			}
 			return "", fmt.Errorf("line %d is not a whole public key, such as ssh-ed25519 AAAA... on one line", i+1)
 		}
 		keys = append(keys, line)
@@ -117,10 +116,28 @@ func printableASCII(r rune) rune {
 	return r
 }
 
-// sshKeyIn returns the key in a line of an authorized_keys file, or nil if there is none. It drops the parser's error,
-// which can quote the line.
-func sshKeyIn(line string) ssh.PublicKey {
-	key, _, _, _, _ := ssh.ParseAuthorizedKey([]byte(line))
+// sshKeyIn returns the decoded key in a line of an authorized_keys file, or nil if there is none. It drops the parser's
+// error, which can quote the line.
+func sshKeyIn(line string) []byte {
+	if key, _, _, _, err := ssh.ParseAuthorizedKey([]byte(line)); err == nil {
+		return key.Marshal()
+	}
+	return dsaKeyIn(line)
+}
+
+// dsaKeyIn is sshKeyIn for DSA keys, which package ssh does not know. The VM's SSH server decides whether to use them.
+func dsaKeyIn(line string) []byte {
+	const keyType = "ssh-dss"
+	_, rest, _ := strings.Cut(line, keyType+" ")
+	encoded, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
+	key, err := base64.StdEncoding.DecodeString(encoded)
+	var parts struct {
+		Type       string
+		P, Q, G, Y []byte
+	}
+	if err != nil || ssh.Unmarshal(key, &parts) != nil || parts.Type != keyType {
+		return nil
+	}
 	return key
 }
 
@@ -133,7 +150,8 @@ func sshKeysText(keys string) string {
 	for line := range strings.Lines(keys) {
 		fingerprint := "unknown" // The API stores keys without parsing them.
 		if key := sshKeyIn(line); key != nil {
-			fingerprint = ssh.FingerprintSHA256(key)
+			sum := sha256.Sum256(key)
+			fingerprint = "SHA256:" + base64.RawStdEncoding.EncodeToString(sum[:])
 		}
 		fingerprints = append(fingerprints, fingerprint)
 	}

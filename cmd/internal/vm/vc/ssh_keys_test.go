@@ -34,6 +34,23 @@ func TestSSHKeysAreReadAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
+// An authorized_keys file often still contains a DSA key besides the keys that are in use.
+func TestDSAKeyIsPassedOn(t *testing.T) {
+	const key = "ssh-dss AAAAB3NzaC1kc3MAAACBAIAp7NJULAp3wW9bzIptQ4Gvkfe9HzVAJ2EE5MCGquvNzsAiBWlVR1YyV/et2SyL7WQ60F/5c56gqLwxm/SDjk+TRrcU" +
+		"Pnevry3C+NsIZ24ZiSr/13CYPVXOCj6WmEsNyzMz4IPWTe2xEnYSbfmek7UP8N5WLhh88CethSeGl/gzAAAAFQCreAfa7uQsLD/tSaXVc4dG7t0FbwAAAIAV" +
+		"5z9tb74UbooUN7vLkySmI6BWd2nf4iQ/n4KfD5V7Nwk32fYLLU0q/qBiBghyY+3NfaBc6jiHFO4dgaLujg0f7y2v4xVJSRoNIEKnMWMpEb2Z5dRfRhHyA6zK" +
+		"++TMwZXMw2H9a7Eyd64FcBojUwxHcCV8vjm0zcanqA9R2a7BjAAAAIA336X2qRFmdGwIE3z7Y8b78Qv2m6U6gEYeHSl45XxZqUsa/fGPBCEOoRY7cKpTE0Qn" +
+		"s3mYvpwm00xirVhDhVCrMggF/zEsMzep2HK0AUWYKrVrcfN0cVNS9an/arKpEdKXmAUL6v4Xhbi3i8M5xS8XsGDb/PIFEtcMw3/noWmcwA=="
+	const file = "restrict " + key + " old\n" + annsKey
+	if got, err := parseSSHKeys([]byte(file)); got != file || err != nil {
+		t.Errorf("got %q, %v, want the file unchanged", got, err)
+	}
+	const want = "SHA256:MDWzbJj5E+la+x6aEuBA/62cBSlFPXZ8vn+dnBLOHwU," + annsFingerprint
+	if got := sshKeysText(file); got != want {
+		t.Errorf("got the fingerprints %q, want %q", got, want)
+	}
+}
+
 func TestBadSSHKeysAreRefusedWithoutBeingQuoted(t *testing.T) {
 	var many strings.Builder
 	for i := 0; many.Len() <= publish.VirtualSSHKeysMax+1; i++ {
@@ -47,7 +64,7 @@ func TestBadSSHKeysAreRefusedWithoutBeingQuoted(t *testing.T) {
 		{"\nsecret\n", "line 2"},
 		{annsKey[:60] + "\n" + annsKey[60:], "line 1"},
 		{strings.Replace(annsKey, "ssh-ed25519", "ssh-rsa", 1), "line 1"},
-		{"ssh-dss AAAAB3NzaC1kc3MAAAAB", "DSA key"},
+		{"ssh-dss AAAAB3NzaC1kc3MAAAAB", "line 1"},
 		{many.String(), "at most 8192"},
 		{strings.Repeat("\n", sshKeyFileMax) + annsKey, "longer than"},
 	} {
