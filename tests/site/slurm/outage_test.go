@@ -3,6 +3,7 @@ package slurm
 import (
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -62,6 +63,10 @@ func TestJobsSurviveOutages(t *testing.T) {
 	r.must(r.Heal("n03"))
 	r.until("the node is resumed", func() bool { return r.inState("down") == "" })
 
+	// Without the site's grace period, only the reboot can end this job, however long the node takes to boot.
+	sync.stop(syscall.SIGTERM)
+	r.write("slurm.toml", "most = 2\nstate_dir = \""+r.dir+"\"\n")
+	sync = r.start("n01", "rollcall", "slurm", "sync")
 	job = submit("n02")
 	r.crash("n02")
 	r.must(r.Clear("n02"))
