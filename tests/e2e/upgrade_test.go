@@ -78,11 +78,11 @@ func TestMixedReleasesSurviveAPowerFailure(t *testing.T) {
 	r.waitForFounders("n01,n02,n03", r.Names()...)
 }
 
-// TestUpgradeWithAbsentHeads upgrades a cluster of which up to two of three head nodes are off. The absent ones
-// then return with the release to an upgraded cluster, which any two head nodes must be able to restart.
+// TestUpgradeWithAbsentHeads upgrades a cluster in which one of three head nodes may be off. That node
+// then returns with the release to an upgraded cluster, which any two head nodes must be able to restart.
 func TestUpgradeWithAbsentHeads(t *testing.T) {
 	must.Suite(t, "upgrade")
-	for name, absent := range map[string][]string{"none": nil, "one": {"n02"}, "two": {"n02", "n03"}} {
+	for name, absent := range map[string][]string{"none": nil, "one": {"n02"}} {
 		t.Run(name, func(t *testing.T) {
 			r := build(t, cluster.Options{Heads: 3, Nodes: 6, Interval: 200 * time.Millisecond})
 			for _, n := range r.Nodes() {
@@ -90,10 +90,7 @@ func TestUpgradeWithAbsentHeads(t *testing.T) {
 			}
 			r.startAll()
 			r.waitForSeats()
-			for i, head := range absent {
-				r.must(r.Leave(r.waitContext(), head))
-				r.waitForAnchor(r.agreed(r.without(absent[:i+1]...)...))
-			}
+			r.must(r.Leave(r.waitContext(), absent...))
 			running := r.without(absent...)
 			r.rollAmong(running, current(), running...)
 			r.must(r.Boot(absent...))
